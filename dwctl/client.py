@@ -17,9 +17,9 @@ from dwctl.dial import Dial
 from dwctl.dry_run import stop_if_dry_run
 from dwctl.invocation import current
 from dwctl.output import chosen_output
-from dwctl.releases import describe_release_mismatch, is_before, unknown_call
+from dwctl.releases import describe_release_mismatch, is_older_release, unsupported_method_error
 from dwctl.services import Services
-from dwctl.trust import learn_authorities
+from dwctl.trust import update_trusted_cas
 from dwd.base import limits, wire
 from dwd.base.errors import DeadlineExceeded, DwError, OutcomeUnknown, SafetyRefused, Unavailable
 
@@ -84,7 +84,7 @@ class AdminClient(Services):
             return
         with suppress(DwError):
             reply = self.ask(self.raft.TellEpoch, self.raft_pb.TellEpochRequest(), seconds=TRUST_SECONDS)
-            learn_authorities(self.cluster, reply.authorities)
+            update_trusted_cas(self.cluster, reply.authorities)
 
 
 @contextmanager
@@ -117,10 +117,10 @@ def connect(context: ClusterContext, since: str = "", *, warned: set[str] | None
             if context.recovery_epoch and node.epoch < context.recovery_epoch:
                 fenced.append(node.address)
                 continue
-            if is_before(node.version, since):
+            if is_older_release(node.version, since):
                 too_old.append(node.address)
                 continue
-            learn_authorities(context, node.authorities)
+            update_trusted_cas(context, node.authorities)
             if (warning := describe_release_mismatch(node.version)) and warning not in warned:
                 warned.add(warning)
                 chosen_output().note(warning)
@@ -143,9 +143,9 @@ def connect(context: ClusterContext, since: str = "", *, warned: set[str] | None
             f"no node of this cluster accepts tokens at {', '.join(addresses)}",
             hint="use the `[listen] tokens` address of a running node, and authority.pem from its identity_dir",
         )
-    from dwctl.probe import explain
+    from dwctl.probe import diagnose_unreachable
 
-    raise explain(addresses, identity)
+    raise diagnose_unreachable(addresses, identity)
 
 
 def channel_options() -> list[tuple[str, Any]]:
@@ -185,5 +185,5 @@ def translate(error: grpc.RpcError, *, changing: bool, version: str = "") -> DwE
             hint="retry the command",
         )
     if status is grpc.StatusCode.UNIMPLEMENTED:
-        return unknown_call(version, details)
+        return unsupported_method_error(version, details)
     return DwError("dwctl.rpc_failed", f"{status.name}: {details}", hint="see the daemon's log for details")

@@ -13,7 +13,7 @@ from contextlib import AbstractContextManager, suppress
 from dwctl import live_view
 from dwctl.errors import WaitTimeout
 from dwctl.session import STATUS_SECONDS, Client, cluster_status
-from dwctl.upgrades.discovery import upgrade_status
+from dwctl.upgrades.discovery import fetch_upgrade_status
 from dwd.base.errors import DwError, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
 from dwd.base.quantities import normalize_duration, parse_duration
@@ -55,7 +55,7 @@ def wait_until(
     `looks` maps each condition's text to the function that checks it. Unmet conditions are reported to `note`. At the
     deadline, raises WaitTimeout, or the last error if no node responds.
     """
-    polls = live_view.follow(
+    polls = live_view.poll_cluster(
         connect, lambda client: {text: check(client) for text, check in looks.items()}, patient=True
     )
     last_note = ""
@@ -153,7 +153,7 @@ def _check_rpo(client: Client, name: str, limit: str) -> Seen:
 
 
 def _check_upgrade(client: Client, wanted: str) -> Seen:
-    status = upgrade_status(client)
+    status = fetch_upgrade_status(client)
     phase = status.upgrade.phase.replace(" ", "-")
     # The last node of a rollback may switch after the record says that it is over.
     late = phase == "rolled-back" and any(node.release in {"", status.upgrade.target} for node in status.nodes)

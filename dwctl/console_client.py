@@ -28,7 +28,7 @@ def client_tls(ca_file: str | None) -> ssl.SSLContext:
         return client_context(read_keys(ca_file, required=True))
 
 
-def post(origin: str, tls: ssl.SSLContext, form: Mapping[str, str]) -> Mapping[str, Any]:
+def post_sign_in_form(origin: str, tls: ssl.SSLContext, form: Mapping[str, str]) -> Mapping[str, Any]:
     """Posts a form to the console's device sign-in endpoint, and returns the JSON reply.
 
     Raises Unavailable if the console is unreachable or busy, and Unauthenticated if it rejects the request.

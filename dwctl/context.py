@@ -83,7 +83,7 @@ def find_cluster(chosen: str | None) -> ClusterContext:
                 "create a test cluster, or `dwctl context list` to see the known contexts"
             ),
         )
-    return read_cluster(resolve(wanted))
+    return read_cluster(resolve_cluster_file(wanted))
 
 
 def describe_override() -> str:
@@ -100,7 +100,7 @@ def describe_override() -> str:
     )
 
 
-def resolve(wanted: str) -> Path:
+def resolve_cluster_file(wanted: str) -> Path:
     """Returns the cluster.json path for a file, a directory or a context name. Raises NotFound."""
     path = Path(wanted)
     if path.is_dir():
@@ -244,7 +244,7 @@ def remove_context(name: str) -> None:
         (home / "current").unlink(missing_ok=True)
 
 
-def contexts() -> dict[str, tuple[str, bool]]:
+def list_contexts() -> dict[str, tuple[str, bool]]:
     """Maps each context name to its cluster.json path and whether it is current."""
     current = _read_current_name()
     return {file.stem: (str(_read_target(file)), file.stem == current) for file in _list_context_files()}

@@ -57,14 +57,14 @@ def csv_lines(rows: Iterable[Sequence[str]]) -> str:
     return "\n".join(lines)
 
 
-def flattened(document: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, str]]:
+def flatten_document(document: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, str]]:
     """Flattens a document into pairs of column name and cell text.
 
     Nested objects get dotted names such as `usage.bytes`. Lists are encoded as JSON.
     """
     for name, value in document.items():
         if isinstance(value, Mapping) and value:
-            yield from flattened(value, f"{prefix}{name}.")
+            yield from flatten_document(value, f"{prefix}{name}.")
         else:
             yield prefix + name, value if isinstance(value, str) else "" if value is None else json.dumps(value)
 

@@ -9,7 +9,7 @@ from types import FrameType
 
 
 @contextmanager
-def interruptible() -> Iterator[None]:
+def interrupt_on_termination() -> Iterator[None]:
     """SIGTERM and SIGHUP (the terminal went away) raise KeyboardInterrupt inside the block."""
     before = {number: signal.signal(number, _interrupt) for number in (signal.SIGTERM, signal.SIGHUP)}
     try:

@@ -22,10 +22,10 @@ from dwctl.output import Output, confirm
 from dwctl.plans import (
     HASH_CHARS_SHOWN,
     Agreed,
-    ask_plan,
+    fetch_plan,
+    format_plan,
     plan_changed_error,
-    plan_lines,
-    plan_seconds,
+    planning_timeout,
     read_agreed,
     to_agreed_plan,
 )
@@ -93,14 +93,14 @@ def run_job(
     node responds. Without `wait`, it prints the ID and raises typer.Exit.
     """
     request = client.jobs_pb.StartJobRequest(
-        kind=kind, arguments=job_arguments(kind, arguments, sink), force=flags.force
+        kind=kind, arguments=prepare_job_arguments(kind, arguments, sink), force=flags.force
     )
-    plan = ask_plan(client, request)
+    plan = fetch_plan(client, request)
     agreed = _match_plan_option(client, plan)
     if flags.dry_run or current().dry_run:
         _print_plan(plan, sink)
         return None
-    for line in plan_lines(plan):
+    for line in format_plan(plan):
         (sink if flags.yes else sink.for_question()).note(line)
     confirm(f"{kind}: continue?", yes=flags.yes, name=destroys)
     job = _start(client, request, agreed or (None if flags.yes else to_agreed_plan(plan)), sink, wait=flags.wait)
@@ -119,11 +119,13 @@ def start_job(
     agreed: str = "",
 ) -> str:
     """Starts a job without prompting and returns its ID. `agreed` is the hash of a plan that the caller showed."""
-    request = client.jobs_pb.StartJobRequest(kind=kind, arguments=job_arguments(kind, arguments, sink), force=force)
+    request = client.jobs_pb.StartJobRequest(
+        kind=kind, arguments=prepare_job_arguments(kind, arguments, sink), force=force
+    )
     if current().dry_run:
-        _print_plan(ask_plan(client, request), sink)
+        _print_plan(fetch_plan(client, request), sink)
         raise typer.Exit
-    named = _match_plan_option(client, ask_plan(client, request)) if current().plan else None
+    named = _match_plan_option(client, fetch_plan(client, request)) if current().plan else None
     return _start(client, request, named or (Agreed(hash=agreed) if agreed else None), sink, wait=wait)
 
 
@@ -132,7 +134,7 @@ def drop_empty(**arguments: str) -> dict[str, str]:
     return {name: value for name, value in arguments.items() if value}
 
 
-def job_arguments(kind: str, typed: Mapping[str, str], sink: Output) -> dict[str, str]:
+def prepare_job_arguments(kind: str, typed: Mapping[str, str], sink: Output) -> dict[str, str]:
     """Normalizes the job's arguments, and prints how --at was interpreted. Raises InvalidArgument."""
     from dwctl.credentials import now_unix_ms
     from dwd.base.instants import explain_parsed_time
@@ -159,7 +161,7 @@ def _match_plan_option(client: Client, plan: jobs_pb2.JobPlanInfo) -> Agreed | N
 
 
 def _print_plan(plan: jobs_pb2.JobPlanInfo, sink: Output) -> None:
-    sink.value(as_document(plan), "\n".join(plan_lines(plan)))
+    sink.value(as_document(plan), "\n".join(format_plan(plan)))
     sink.note(f"dry run: nothing was changed; the plan hash is {plan.hash[:HASH_CHARS_SHOWN]}")
 
 
@@ -171,11 +173,11 @@ def submit_job(client: Client, request: jobs_pb2.StartJobRequest, agreed: Agreed
     """
     request.plan_hash = agreed.hash if agreed else ""
     try:
-        started = client.change(client.jobs.StartJob, request, seconds=plan_seconds(request.kind))
+        started = client.change(client.jobs.StartJob, request, seconds=planning_timeout(request.kind))
     except Conflict as error:
         if agreed is None or error.code != "job.plan_changed":
             raise
-        raise plan_changed_error(client, agreed, ask_plan(client, request)) from error
+        raise plan_changed_error(client, agreed, fetch_plan(client, request)) from error
     job: str = started.job
     if started.other_operator:
         raise Conflict(

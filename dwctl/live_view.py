@@ -23,7 +23,7 @@ REFRESH_SECONDS = 1.0
 Answer = TypeVar("Answer")
 
 
-def follow(
+def poll_cluster(
     connect: Callable[[], AbstractContextManager[AdminClient]],
     ask: Callable[[AdminClient], Answer],
     *,
@@ -52,7 +52,7 @@ def follow(
         time.sleep(REFRESH_SECONDS)
 
 
-def reporting_errors(sink: Output, answers: Iterator[Answer | DwError]) -> Iterator[Answer]:
+def print_and_skip_errors(sink: Output, answers: Iterator[Answer | DwError]) -> Iterator[Answer]:
     """Yields the answers, and prints the errors between them."""
     for answer in answers:
         if isinstance(answer, DwError):

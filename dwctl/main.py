@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from dwd.base.requirements import refuse_unsupported
+from dwd.base.requirements import exit_if_unsupported
 
-refuse_unsupported()  # before the imports that would fail less clearly
+exit_if_unsupported()  # before the imports that would fail less clearly
 
 import gc
 import os
@@ -19,7 +19,7 @@ from dwctl.cmdline.dispatch import run
 from dwctl.commands import completion
 from dwctl.output import Output, print_exact, print_line
 from dwd.base.errors import DwError
-from dwd.base.escaping import accept_any_character
+from dwd.base.escaping import escape_unencodable
 from dwd.base.exits import Exit, exit_code
 from dwd.base.version import VERSION
 
@@ -188,7 +188,7 @@ def command_tree(first_word: str = "") -> typer.Typer:
 def main() -> None:
     """Runs the command, prints any error with its hint, and exits with the matching code."""
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # read when grpc is imported; its core else prints to stderr
-    accept_any_character(sys.stdout)
+    escape_unencodable(sys.stdout)
     words, thresholds = sys.argv[1:], gc.get_threshold()
     gc.set_threshold(COLLECT_AFTER_OBJECTS)
     try:

@@ -18,7 +18,7 @@ _HEADING = re.compile(r"^```.*?^```|^(#+) ([^\n]*)", re.MULTILINE | re.DOTALL)
 _LINK = re.compile(r"!?\[([^\]]*)\]\(([^)\s]+)\)")
 
 
-def link_of(topic: str) -> str:
+def resolve_topic(topic: str) -> str:
     """Resolves a help topic to a link of the form PAGE or PAGE#SECTION.
 
     A topic is a how-to task, a page name, or a page's current or former path. Raises InvalidArgument for an unknown
@@ -31,12 +31,12 @@ def link_of(topic: str) -> str:
         hint = f"did you mean `dwctl help {meant[0]}`?" if meant else "`dwctl help topics` lists them"
         raise InvalidArgument("dwctl.usage", f"there is no command or topic {topic[:60]!r}", hint=hint)
     page = link.partition("#")[0]
-    return f"{page}#{section}" if section in sections(page) else link
+    return f"{page}#{section}" if section in read_sections(page) else link
 
 
-def markdown(link: str) -> str:
+def read_markdown(link: str) -> str:
     page, _, section = link.partition("#")
-    return sections(page)[section] if section else _read_page(page)
+    return read_sections(page)[section] if section else _read_page(page)
 
 
 def render_manual_page(link: str) -> str:
@@ -50,10 +50,10 @@ def render_manual_page(link: str) -> str:
             return f"{match[1]} ({match[2] if ':' in path else target})"
         return f"{match[1]} (`{help_command(target + mark + section)}`)"
 
-    return _LINK.sub(rewrite_link, markdown(link)).strip()
+    return _LINK.sub(rewrite_link, read_markdown(link)).strip()
 
 
-def sections(page: str) -> dict[str, str]:
+def read_sections(page: str) -> dict[str, str]:
     """Maps the anchor of each heading on a page to the section's text, including the heading."""
     text = _read_page(page)
     headings = [match for match in _HEADING.finditer(text) if match[1]]
@@ -74,7 +74,7 @@ def contents() -> Iterator[tuple[str, str, list[str]]]:
 
 def _list_how_to_tasks(page: str) -> list[str]:
     is_how_to = page.startswith("how-to/")
-    return [anchor for anchor, text in sections(page).items() if text.startswith("## ")] if is_how_to else []
+    return [anchor for anchor, text in read_sections(page).items() if text.startswith("## ")] if is_how_to else []
 
 
 @cache

@@ -22,11 +22,11 @@ if TYPE_CHECKING:
 
 from dwctl import forms
 from dwctl.invocation import Form, current
-from dwctl.tables import Line, Table, lay_out_table, names, to_tsv_lines
+from dwctl.tables import Line, Table, lay_out_table, list_row_identifiers, to_tsv_lines
 from dwd.base.errors import DwError, FieldValue, SafetyRefused
 from dwd.base.escaping import escape_invisible, escape_lines, has_controls
 from dwd.base.exits import report
-from dwd.base.terminal import has_colours, styled, width_of
+from dwd.base.terminal import apply_style, has_colours, terminal_width
 
 DOCUMENTS = frozenset({Form.JSON, Form.YAML})
 """The output formats in which errors are machine-readable too.
@@ -79,7 +79,7 @@ class Output:
             case Form.YAML:
                 print_exact(forms.yaml_text(document))
             case Form.CSV:
-                cells = dict(forms.flattened(document))
+                cells = dict(forms.flatten_document(document))
                 _print_csv(list(cells), [list(cells.values())])
             case Form.QUIET:
                 if handles := forms.format_quiet_fields(document):
@@ -96,18 +96,18 @@ class Output:
         elif self.form is Form.CSV:
             _print_csv([column.name for column in found.columns], found.rows)
         elif self.form is Form.QUIET:
-            for name in names(found):
+            for name in list_row_identifiers(found):
                 print_exact(escape_invisible(name) if sys.stdout.isatty() else name)
         elif not sys.stdout.isatty():
             print_exact("\n".join(to_tsv_lines(found)))
         elif found.rows:
-            self.lines(lay_out_table(found, width_of(sys.stdout)))
+            self.lines(lay_out_table(found, terminal_width(sys.stdout)))
         else:
             print_line(f"no {found.title}")
 
     def lines(self, lines: Iterable[Line]) -> None:
         """Prints lines that are already laid out. Their styles are applied if the terminal supports colors."""
-        paint = styled if has_colours(sys.stdout) else lambda text, _style: text
+        paint = apply_style if has_colours(sys.stdout) else lambda text, _style: text
         print_styled("\n".join("".join(paint(escape_invisible(text), style) for text, style in line) for line in lines))
 
     def page(self, lines: Iterable[str], tables: Sequence[Table], document: Mapping[str, Any]) -> None:
@@ -212,7 +212,7 @@ def fitted(text: str, stream: TextIO) -> str:
     """
     if not stream.isatty():
         return escape_lines(text) if has_controls(text.replace("\r\n", "\n")) else text
-    width = width_of(stream)
+    width = terminal_width(stream)
     return "".join(_wrap_line(line, width) for line in escape_lines(text).splitlines(keepends=True))
 
 

@@ -36,18 +36,18 @@ class Agreed:
     lines: Sequence[str] | None = None
 
 
-def plan_seconds(kind: str) -> float:
+def planning_timeout(kind: str) -> float:
     """Returns how long a node may take to plan a job of this kind."""
     return _SLOW_PLANS.get(kind, PLAN_SECONDS)
 
 
-def ask_plan(client: AdminClient, start: jobs_pb2.StartJobRequest) -> jobs_pb2.JobPlanInfo:
+def fetch_plan(client: AdminClient, start: jobs_pb2.StartJobRequest) -> jobs_pb2.JobPlanInfo:
     request = client.jobs_pb.PlanJobRequest(kind=start.kind, arguments=start.arguments, force=start.force)
-    plan: jobs_pb2.JobPlanInfo = client.ask(client.jobs.PlanJob, request, seconds=plan_seconds(start.kind))
+    plan: jobs_pb2.JobPlanInfo = client.ask(client.jobs.PlanJob, request, seconds=planning_timeout(start.kind))
     return plan
 
 
-def plan_lines(plan: jobs_pb2.JobPlanInfo) -> Iterator[str]:
+def format_plan(plan: jobs_pb2.JobPlanInfo) -> Iterator[str]:
     """Yields the plan's lines as shown for confirmation."""
     yield from map(escape_invisible, plan.lines)
     yield from plan.estimates

@@ -51,7 +51,7 @@ class ProbeResult:
     hint: str
 
 
-def explain(addresses: Sequence[str], ours: Credentials) -> DwError:
+def diagnose_unreachable(addresses: Sequence[str], ours: Credentials) -> DwError:
     """Probes addresses that did not respond, and returns an error that lists why each failed.
 
     The error's type and hint come from the most informative failure.

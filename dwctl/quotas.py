@@ -62,7 +62,7 @@ def add_quota(app: typer.Typer, holder: str, *, about: str, example: str) -> Non
             sink.note(f"buckets not counted because their regions are unreachable: {info.uncounted_buckets}")
 
 
-def ask_bucket_quota(client: Client, name: str, *, all_regions: bool = False) -> lifecycle_pb2.QuotaInfo | None:
+def fetch_bucket_quota(client: Client, name: str, *, all_regions: bool = False) -> lifecycle_pb2.QuotaInfo | None:
     """Fetches a bucket's quota, or returns None if the node is too old to support quotas."""
     request = client.lifecycle_pb.ShowQuotaRequest(holder="bucket", name=name, all_regions=all_regions)
     try:

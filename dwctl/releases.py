@@ -23,7 +23,7 @@ def describe_release_mismatch(theirs: str) -> str:
     return f"warning: dwctl {VERSION} is newer than the node (dwd {theirs}), which may reject or ignore new features"
 
 
-def unknown_call(theirs: str, details: str) -> VersionRefused:
+def unsupported_method_error(theirs: str, details: str) -> VersionRefused:
     """Returns the error for a method that the node does not have."""
     if _parse_release(theirs) > _parse_release(VERSION):
         return VersionRefused(
@@ -39,7 +39,7 @@ def unknown_call(theirs: str, details: str) -> VersionRefused:
     )
 
 
-def is_before(theirs: str, release: str) -> bool:
+def is_older_release(theirs: str, release: str) -> bool:
     """Returns whether `theirs` is older than `release`. An unknown release does not count as older."""
     return () < _parse_release(theirs) < _parse_release(release)
 

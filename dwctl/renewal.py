@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 from dwctl.context import ClusterContext
 from dwctl.credentials import Credentials, now_unix_ms, read_credentials
 from dwctl.files import write_whole
-from dwctl.trust import learn_authorities
+from dwctl.trust import update_trusted_cas
 from dwd.base.crypto_policy import CURVE
 from dwd.base.errors import DwError, StorageFailed
 
@@ -47,7 +47,7 @@ def renew(
     """Replaces the certificate with a new one for the same key. Raises DwError."""
     request = client.operators_pb.RenewOperatorRequest(certificate_request=certificate_request(credentials.key))
     issued = client.ask(client.operators.RenewOperator, request, seconds=seconds)
-    learn_authorities(cluster, issued.authority)  # first: it holds what signed the certificate
+    update_trusted_cas(cluster, issued.authority)  # first: it holds what signed the certificate
     _write(cluster.certificate, issued.certificate)
     return issued
 

@@ -135,7 +135,7 @@ def to_tsv_lines(found: Table) -> Iterator[str]:
         yield "\t".join(map(escape_invisible, row))
 
 
-def names(found: Table) -> list[str]:
+def list_row_identifiers(found: Table) -> list[str]:
     """Returns each row's identifier, from the first required column that is not a quantity.
 
     Device and block IDs take precedence.
@@ -171,7 +171,7 @@ def lay_out_table(found: Table, width: int) -> list[Line]:
     return lines
 
 
-def for_terminal(found: Table, width: int) -> Text:
+def to_rich_text(found: Table, width: int) -> Text:
     """Lays out the table as `rich` text, for use within a larger page."""
     from rich.text import Text
 

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from cryptography import x509
 
 
-def learn_authorities(context: ClusterContext, received: bytes) -> bool:
+def update_trusted_cas(context: ClusterContext, received: bytes) -> bool:
     """Saves the CA certificates (PEM) that a node reported. Returns False if nothing changed or saving failed."""
     try:
         present = read_keys(context.authority)

@@ -46,7 +46,7 @@ def _paragraphs(rule: Rule) -> Iterator[str]:
 
 
 def _after(seconds: int) -> str:
-    return f"after {Unit.SECONDS.show(seconds)}" if seconds else "immediately"
+    return f"after {Unit.SECONDS.format_value(seconds)}" if seconds else "immediately"
 
 
 def _link(name: str) -> str:

@@ -90,7 +90,7 @@ def _fault(line: Line) -> str:
         return _fault_of(_roots()[program], words[1:], whole=False)
     try:
         if not _ANY.fullmatch(topic := "-".join(words[1:])) and topic not in {"", "topics"}:
-            manual.link_of(topic)
+            manual.resolve_topic(topic)
     except DwError as error:
         return error.message
     return ""

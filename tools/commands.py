@@ -9,7 +9,7 @@ import typer
 
 from dwctl.cmdline import tree
 from dwctl.main import command_tree
-from dwd.base.help_pages import Page, Rows, page_of
+from dwd.base.help_pages import Page, Rows, build_help_page
 from dwd.node.cli import app as dwd
 
 HEAD = """# Commands
@@ -28,8 +28,8 @@ def reference() -> str:
     """Returns all of docs/commands.md."""
     parts = [HEAD]
     for name, root in roots().items():
-        pages = [page_of(path, command) for path, command in tree.verbs(root, name)]
-        parts.append(f"## {name}\n\n{' '.join(page_of(name, root).paragraphs)}\n")
+        pages = [build_help_page(path, command) for path, command in tree.walk_runnable_commands(root, name)]
+        parts.append(f"## {name}\n\n{' '.join(build_help_page(name, root).paragraphs)}\n")
         if common := tuple(dict(row for page in pages for row in page.common).items()):
             parts += ["Its commands have these common options, unless noted.\n", _table(common)]
         parts.extend(section for page in pages for section in _section(page, dict(common)))

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from dwctl.cmdline import tree
-from dwd.base.help_pages import Page, page_of
+from dwd.base.help_pages import Page, build_help_page
 from dwd.base.version import VERSION
 from tools.commands import roots
 
@@ -22,9 +22,9 @@ _ESCAPES = str.maketrans({"\\": r"\e", "-": r"\-", "'": r"\(aq", "`": r"\(ga", "
 def man_pages() -> dict[str, str]:
     """Returns the text of every page by the name of its file."""
     found = [
-        page_of(path, command)
+        build_help_page(path, command)
         for name, root in roots().items()
-        for path, command in ((name, root), *tree.commands(root, name))
+        for path, command in ((name, root), *tree.walk_commands(root, name))
     ]
     return {f"{_title(page.name)}.1": "\n".join(_lines(page)) + "\n" for page in found}
 

@@ -18,7 +18,7 @@ from dwd.features.alerting.core.conditions.signal import MEMBER, Signal
 from dwd.features.alerting.core.rule import Rule, fill_template
 from dwd.features.alerting.rules.signals import STARTS, UPTIME
 from dwd.features.alerting.rules.table import rule_sections
-from dwd.features.metrics.promql import duration, promql, selector
+from dwd.features.metrics.promql import format_promql_duration, selector, to_promql
 from dwd.runtime.observability.query import NODE
 from tools import metrics
 
@@ -47,7 +47,7 @@ def _entries(rule: Rule) -> Iterator[dict[str, Any]]:
     yield {
         "alert": rule.name,
         "expr": _expression(rule.condition, record),
-        **{key: duration(seconds) for key, seconds in waits.items() if seconds},
+        **{key: format_promql_duration(seconds) for key, seconds in waits.items() if seconds},
         "labels": {"severity": rule.severity.name.lower()},
         "annotations": {
             "summary": _template(rule.summary),
@@ -74,7 +74,7 @@ def _expression(condition: Condition, record: str) -> str:
         case Absence(signal=signal, expected=expected):
             text = f"({_expression(expected, record)}) unless {_on(expected)} {_signal(signal)}"
         case Forecast(signal=signal, span=span, within_seconds=within):
-            past = f"({_signal(signal)})[{duration(span.seconds)}:{duration(span.step)}]"
+            past = f"({_signal(signal)})[{format_promql_duration(span.seconds)}:{format_promql_duration(span.step)}]"
             enough = f"count_over_time({past}) >= {forecast.SAMPLES_MIN}"
             text = f"{_signal(signal)} / (-deriv({past}) > 0) <= {_number(within)} and {enough}"
         case Anomaly(z=z, rises_only=rises_only):
@@ -89,11 +89,11 @@ def _recordings(condition: Anomaly, record: str) -> dict[str, str]:
     """Prometheus has no median over seasons. So each season is labelled, and the quantile is taken across them."""
     seen, expected, residual = (f"{record}:{part}" for part in ("seen", "expected", "residual"))
     seasons = " or ".join(
-        f'label_replace({seen} offset {duration(back * condition.season_seconds)}, "season", "{back}", "", "")'
+        f'label_replace({seen} offset {format_promql_duration(back * condition.season_seconds)}, "season", "{back}", "", "")'
         for back in range(1, condition.seasons + 1)
     )
     enough = f"count without (season) ({seasons}) >= {anomaly.SEASONS_MIN}"
-    past = f"abs({residual})[{duration(condition.span.seconds)}:{duration(condition.span.step)}]"
+    past = f"abs({residual})[{format_promql_duration(condition.span.seconds)}:{format_promql_duration(condition.span.step)}]"
     usual = f"{anomaly.TO_DEVIATION} * quantile_over_time(0.5, {past})"
     floor = f"{anomaly.SPREAD_SHARE_MIN} * abs({expected})"
     spread = f"clamp_min({usual} > {floor} or {floor}, {_number(condition.spread_min)})"
@@ -106,7 +106,7 @@ def _recordings(condition: Anomaly, record: str) -> dict[str, str]:
 
 
 def _signal(signal: Signal) -> str:
-    text = promql(signal.query, by=(CLUSTER,))
+    text = to_promql(signal.query, by=(CLUSTER,))
     if MEMBER not in signal.query.by:
         return text
     return f'max without ({MEMBER}) (label_replace({text}, "{NODE}", "$1", "{MEMBER}", "(.+)"))'
@@ -115,7 +115,7 @@ def _signal(signal: Signal) -> str:
 def _gain(signal: Signal) -> str:
     """A counter appears with its first count, which `increase` does not see. So a new series counts in full."""
     query = signal.query
-    series, window = selector(query), duration(query.window_seconds)
+    series, window = selector(query), format_promql_duration(query.window_seconds)
     if signal == STARTS:  # each process counts only its own start, but the uptime falls with every new one
         return f'max by ({CLUSTER}, {NODE}) (resets({selector(UPTIME.query)}{{gateway_worker=""}}[{window}]))'
     new = f"({series} unless {series} offset {window}) and on ({CLUSTER}, {NODE}) {selector(UPTIME.query)}"

@@ -12,7 +12,7 @@ from typing import Any
 
 from dwctl.cmdline import tree, values
 from dwctl.cmdline.dispatch import Load
-from dwd.base.help_pages import HELP, choices, list_subcommands, summary
+from dwd.base.help_pages import HELP, list_choices, list_subcommands, summary
 
 _PLAIN = re.compile(r"[\w.,:/=@+-]+")
 """Matches the words that are safe to offer, because shells insert completions without quoting them."""
@@ -44,7 +44,7 @@ def _list_candidates(resolved: tree.Found, typed: str) -> dict[str, str]:
         pending = arguments[min(count, len(arguments) - 1)]
     if pending is None:
         return {}
-    if fixed := choices(pending):
+    if fixed := list_choices(pending):
         return dict.fromkeys(fixed, "")
     kinds = values.kinds_of(" ".join(resolved.path), pending.opts[0])
     return values.look_up(kinds, given.get("--context")) if kinds else {}

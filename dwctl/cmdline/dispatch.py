@@ -12,8 +12,8 @@ from dwctl.cmdline import effects, tree
 from dwctl.output import print_exact, print_styled
 from dwd.base.errors import InvalidArgument
 from dwd.base.exits import Exit
-from dwd.base.help_pages import HELP, asks_for_help, is_runnable, list_subcommands, page_of
-from dwd.base.terminal import has_colours, width_of
+from dwd.base.help_pages import HELP, asks_for_help, build_help_page, is_runnable, list_subcommands
+from dwd.base.terminal import has_colours, terminal_width
 
 UsageError: type[Any] = typer.BadParameter.__bases__[0]
 """The exception for invalid options. typer does not export it by name."""
@@ -57,21 +57,23 @@ def _build_usage_hint(name: str, command: Any) -> str:
     see = f"see `{name} --help`"
     if not is_runnable(command):
         return f"put options after the command; {see}"
-    examples = page_of(name, command).examples if effects.only_reads(name.removeprefix("dwctl ")) else ()
+    examples = (
+        build_help_page(name, command).examples if effects.is_read_only_command(name.removeprefix("dwctl ")) else ()
+    )
     return f"use it like `{examples[0]}`, or {see}" if examples else see
 
 
 def _print_help(name: str, command: Any) -> None:
     from dwd.base.help_text import help_text
 
-    print_styled(help_text(page_of(name, command), width_of(sys.stdout), colours=has_colours(sys.stdout)))
+    print_styled(help_text(build_help_page(name, command), terminal_width(sys.stdout), colours=has_colours(sys.stdout)))
 
 
 def _print_topic(topic: str) -> None:
     from dwctl import manual
 
     if topic != "topics":
-        print_exact(manual.render_manual_page(manual.link_of(topic)))
+        print_exact(manual.render_manual_page(manual.resolve_topic(topic)))
         return
     print_exact("Read a page or one of its tasks with `dwctl help TOPIC`.\n")
     for name, title, tasks in manual.contents():
@@ -79,13 +81,16 @@ def _print_topic(topic: str) -> None:
 
 
 def _make_unknown_command_error(load: Load, resolved: tree.Found) -> InvalidArgument:
-    from dwctl.cmdline.suggestions import suggestions
+    from dwctl.cmdline.suggestions import suggest_commands
 
     name = " ".join(("dwctl", *resolved.path))
     commands = [
-        words for words, _ in tree.commands(tree.build_command_tree(load(resolved.path[0] if resolved.path else "")))
+        words
+        for words, _ in tree.walk_commands(tree.build_command_tree(load(resolved.path[0] if resolved.path else "")))
     ]
-    meant = " or ".join(f"`dwctl {suggestion}`" for suggestion in suggestions(resolved.path, resolved.rest, commands))
+    meant = " or ".join(
+        f"`dwctl {suggestion}`" for suggestion in suggest_commands(resolved.path, resolved.rest, commands)
+    )
     hint = f"did you mean {meant}?" if meant else f"run `{name} --help` to list the commands"
     if not meant and resolved.rest[1:] and " ".join(resolved.path) in tree.IMPLIED:
         hint = f'put the text in quotes, for example {name} "{resolved.rest[0][:40]} ..."'

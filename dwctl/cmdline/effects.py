@@ -117,5 +117,5 @@ FOLLOWING = frozenset({"cluster verify", "job watch", "runbook status"})
 """These verbs follow a job without having --wait."""
 
 
-def only_reads(verb: str) -> bool:
+def is_read_only_command(verb: str) -> bool:
     return verb in READING or verb.rpartition(" ")[2] in READING_WORDS

@@ -122,7 +122,7 @@ def translate_value_errors(verb: str, values: Iterable[object]) -> Iterator[None
 
 
 def _list_shared_options(verb: str, own: set[str]) -> Iterator[str]:
-    if not effects.only_reads(verb):
+    if not effects.is_read_only_command(verb):
         yield "--dry-run"
     if {"--dry-run", "--wait"} <= own and not verb.startswith(effects.OWN_PLANS):
         yield "--plan"

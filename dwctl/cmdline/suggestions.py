@@ -23,7 +23,7 @@ SYNONYMS = {
 """Maps the words of other tools to those of dwctl."""
 
 
-def suggestions(known: Sequence[str], words: Sequence[str], commands: Iterable[str]) -> list[str]:
+def suggest_commands(known: Sequence[str], words: Sequence[str], commands: Iterable[str]) -> list[str]:
     """Returns commands that `words` may mean. `known` are the words before them, which were understood."""
     paths = [tuple(command.split()) for command in commands]
     typed = [word for word in words if not word.startswith("-")][:2]

@@ -32,7 +32,7 @@ def build_command_tree(app: typer.Typer, words: Sequence[str] = ()) -> Any:
     """Returns the root command with shared options. If `words` name a verb, the others are left out to save time."""
     root = build_declared_tree(_prune_to_path(app, words))
     root.add_help_option = False  # `dwctl.cmdline.dispatch` shows the help
-    for verb, command in verbs(root):
+    for verb, command in walk_runnable_commands(root):
         command.add_help_option = False
         add_shared_options(verb, command)
         install_fast_parsers(command, verb)
@@ -44,16 +44,16 @@ def build_declared_tree(app: typer.Typer) -> Any:
     return typer.main.get_command(_expand_parameters(app))
 
 
-def commands(command: Any, path: str = "") -> Iterator[tuple[str, Any]]:
+def walk_commands(command: Any, path: str = "") -> Iterator[tuple[str, Any]]:
     """Yields the full name and object of every group and command below `command`, in help order."""
     for name, inner in list_subcommands(command).items():
         words = f"{path} {name}".lstrip()
         yield words, inner
-        yield from commands(inner, words)
+        yield from walk_commands(inner, words)
 
 
-def verbs(command: Any, path: str = "") -> Iterator[tuple[str, Any]]:
-    return ((words, inner) for words, inner in commands(command, path) if is_runnable(inner))
+def walk_runnable_commands(command: Any, path: str = "") -> Iterator[tuple[str, Any]]:
+    return ((words, inner) for words, inner in walk_commands(command, path) if is_runnable(inner))
 
 
 def find(root: Any, words: Sequence[str]) -> Found:

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.context import ClusterContext, contexts, find_cluster
+from dwctl.context import ClusterContext, find_cluster, list_contexts
 from dwctl.files import write_whole
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.numbers import parse_number
@@ -145,7 +145,7 @@ def look_up(kinds: Sequence[str], context: str | None) -> dict[str, str]:
     """
     try:
         if "context" in kinds:
-            return {name: path for name, (path, _) in contexts().items()}
+            return {name: path for name, (path, _) in list_contexts().items()}
         cluster = find_cluster(context)
         cache = _cache(cluster, kinds)
         _refresh(cluster, kinds, cache)

@@ -20,7 +20,7 @@ from dwctl.session import ContextOption, admin, cluster_status, connected
 from dwctl.tables import table, when
 from dwctl.trust import trust_file
 from dwd.base.errors import AlreadyExists, DwError, NotFound, StorageFailed
-from dwd.base.units import DAY_SECONDS, counted, natural_sort_key, time_left
+from dwd.base.units import DAY_SECONDS, counted, format_time_left, natural_sort_key
 from dwd.base.user_files import STANDARD_INPUT, read_secret
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ app = typer.Typer(no_args_is_help=True)
 @app.command("list", epilog="Example: dwctl context list")
 def list_(sink: Output) -> None:
     """List the saved contexts."""
-    known = contexts.contexts()
+    known = contexts.list_contexts()
     rows = ((name, "yes" if current else "-", path) for name, (path, current) in known.items())
     sink.table(
         table("contexts", ("name", "current", "cluster"), rows),
@@ -48,7 +48,7 @@ def use(
     name: Annotated[str, typer.Option(help="Name for the context; default: the cluster name.")] = "",
 ) -> None:
     """Set the current context."""
-    path = contexts.resolve(cluster)
+    path = contexts.resolve_cluster_file(cluster)
     loaded = contexts.read_cluster(path)
     cluster_name = str(loaded.document.get("cluster", ""))
     chosen = name or (
@@ -83,7 +83,7 @@ def login(
 @app.command(epilog="Example: dwctl context forget lab")
 def forget(sink: Output, name: Annotated[str, typer.Argument(help="Context name from `dwctl context list`.")]) -> None:
     """Remove a saved context. The cluster is not affected."""
-    if name not in contexts.contexts():
+    if name not in contexts.list_contexts():
         raise NotFound("context.not_found", f"context {name!r} not found", hint="run `dwctl context list`")
     contexts.remove_context(name)
     sink.value({"forgotten": name}, f"removed context {name}")
@@ -142,7 +142,7 @@ def show(sink: Output, context: ContextOption = None) -> None:
     human = (
         f"cluster      {document['cluster']} ({credentials.cluster_id})\ncontext      "
         f"{cluster.path}\noperator     {credentials.name}\nrole         "
-        f"{role or 'unknown (no node reported it)'}\ncertificate  {time_left(left)}, {until}\nnodes        "
+        f"{role or 'unknown (no node reported it)'}\ncertificate  {format_time_left(left)}, {until}\nnodes        "
         f"{', '.join(node.grpc for node in cluster.nodes)}"
     )
     sink.value(document, human)

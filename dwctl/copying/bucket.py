@@ -33,7 +33,7 @@ class Bucket:
         self._after = ""
         self._more = True
 
-    def objects(self) -> Iterator[Listed]:
+    def list_objects(self) -> Iterator[Listed]:
         after, more = "", True
         while more:
             page = self._list(after)
@@ -48,7 +48,7 @@ class Bucket:
             self._after, self._more = page.next_after, page.truncated
         return self._page.get(key)
 
-    def parts_of(self, listed: Listed) -> tuple[int, ...] | None:
+    def fetch_part_sizes(self, listed: Listed) -> tuple[int, ...] | None:
         """Fetches the sizes of a multipart object's parts. Returns an empty tuple for a single-part object.
 
         Returns None if the sizes are unknown, so that the ETag cannot be computed from the object's bytes.
@@ -71,7 +71,7 @@ class Bucket:
         """
         if os.fstat(file.fileno()).st_size != listed.size:
             return False
-        parts = self.parts_of(listed)
+        parts = self.fetch_part_sizes(listed)
         return (
             parts is not None
             and file_etag(file, listed.size, parts, lambda _: self.nodes.raise_if_stopped()) == listed.etag

@@ -48,7 +48,7 @@ class Download:
         if self.only is not None:
             yield self.only
             return
-        for listed in self.bucket.objects():
+        for listed in self.bucket.list_objects():
             if listed.size or listed.key != self.bucket.prefix:
                 yield Item(
                     path=listed.key.removeprefix(self.bucket.prefix), key=listed.key, size=listed.size, listed=listed
@@ -69,7 +69,7 @@ class Download:
         if not self._needs_copy(item):
             return
         listed = _require_listed(item)
-        parts = self.bucket.parts_of(listed)
+        parts = self.bucket.fetch_part_sizes(listed)
         with self._open_partial(item, keep=True) as file:
             # A leftover partial file may belong to another object. Only the final ETag check detects that.
             if parts is None or file.seek(0, os.SEEK_END) > item.size:
@@ -118,7 +118,7 @@ class Download:
 
     def _write(self, item: Item, result: bulk_pb2.BulkResult) -> None:
         listed = _require_listed(item)
-        parts = self.bucket.parts_of(listed)
+        parts = self.bucket.fetch_part_sizes(listed)
         with self._open_partial(item, keep=False) as file:
             file.truncate(0)
             file.write(result.data)

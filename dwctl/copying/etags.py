@@ -17,7 +17,7 @@ def md5_of(data: bytes) -> str:
     return hashlib.md5(data, usedforsecurity=False).hexdigest()
 
 
-def chunks_of(file: BinaryIO, start: int, size: int) -> Iterator[bytes]:
+def read_chunks(file: BinaryIO, start: int, size: int) -> Iterator[bytes]:
     """Yields a byte range, stopping early at end of file. It uses pread, because two threads may share the file."""
     while size and (chunk := os.pread(file.fileno(), min(size, CHUNK_BYTES), start)):
         start, size = start + len(chunk), size - len(chunk)
@@ -26,7 +26,7 @@ def chunks_of(file: BinaryIO, start: int, size: int) -> Iterator[bytes]:
 
 def range_etag(file: BinaryIO, start: int, size: int, heard: Heard) -> str:
     digest = hashlib.md5(usedforsecurity=False)
-    for chunk in chunks_of(file, start, size):
+    for chunk in read_chunks(file, start, size):
         digest.update(chunk)
         heard(len(chunk))
     return digest.hexdigest()

@@ -14,7 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING, BinaryIO, Protocol, TypeVar
 
 from dwctl.copying.bucket import Bucket
-from dwctl.copying.etags import chunks_of, md5_of, range_etag
+from dwctl.copying.etags import md5_of, range_etag, read_chunks
 from dwctl.copying.nodes import Stopped
 from dwctl.copying.progress import CopyProgress, Meter
 from dwctl.copying.run import Item, apply_batch_results
@@ -73,7 +73,7 @@ class Upload:
             with self.tally.catch_file_errors(item.path), self.tree.read(item.path) as file:
                 source = Source(file, item)
                 if self._needs_copy(file, item):
-                    data = b"".join(chunks_of(file, 0, item.size))
+                    data = b"".join(read_chunks(file, 0, item.size))
                     source.require_unchanged()
                     read[item] = data
         if read:
@@ -206,7 +206,7 @@ class Sending:
         yield head
         position = self._start
         try:
-            for chunk in chunks_of(self._source.file, self._start, self._size):
+            for chunk in read_chunks(self._source.file, self._start, self._size):
                 self._source.require_unchanged()
                 self._digest.update(chunk)
                 position += len(chunk)

@@ -1,4 +1,4 @@
-"""Starts a development cluster. Every step is idempotent, so an interrupted `up` can be rerun."""
+"""Starts a development cluster. Every step is idempotent, so an interrupted `start_cluster` can be rerun."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ class NodeView:
     ready: bool
 
 
-def up(
+def start_cluster(
     folder: DevFolder,
     *,
     nodes: int,
@@ -79,12 +79,12 @@ def up(
     if sql and not all(node.sql for node in plan.nodes):
         processes.require_down(folder, "without the PostgreSQL listener")
         plan = assign_sql_ports(folder, plan)
-    bring_up(folder, plan, report, command, founding)
+    start_planned_nodes(folder, plan, report, command, founding)
     save_current_context(folder.root.resolve().name, folder.cluster)
     return write_cluster(folder, plan)
 
 
-def bring_up(
+def start_planned_nodes(
     folder: DevFolder, plan: Plan, report: Report, command: Sequence[str] = (), founding: Sequence[str] = ()
 ) -> None:
     """Creates and starts any missing nodes of the plan, and waits until the cluster is stable."""
@@ -145,7 +145,7 @@ def join_all(folder: DevFolder, newcomers: list[DevNode], report: Report, comman
         tokens = [client.change(client.stub.CreateJoinToken, request).token for _ in newcomers]
 
     def join(node: DevNode, token: str) -> str:
-        config, supervision = str(folder.config(node.name).resolve()), processes.supervision(folder)
+        config, supervision = str(folder.config(node.name).resolve()), processes.load_supervision(folder)
         processes.run_daemon_command("join", "-", "--config", config, stdin=token, supervision=supervision)
         processes.start(folder, node.name, command)
         return node.name
@@ -203,17 +203,17 @@ def is_ready(node: DevNode) -> bool:
     """Returns whether the node has started and its S3 listener responds. A failed-over node responds with 503."""
     if not has_started(node.admin):
         return False
-    status = status_of(node.s3, "/")
-    return status in {200, 403} or (status == 503 and status_of(node.admin, "/health/ready") == 503)
+    status = fetch_http_status(node.s3, "/")
+    return status in {200, 403} or (status == 503 and fetch_http_status(node.admin, "/health/ready") == 503)
 
 
 def has_started(admin: str) -> bool:
     """Returns whether the startup probe passes. Falls back to the readiness probe for older daemons."""
-    status = status_of(admin, "/health/started")
-    return (status_of(admin, "/health/ready") if status == 404 else status) == 200
+    status = fetch_http_status(admin, "/health/started")
+    return (fetch_http_status(admin, "/health/ready") if status == 404 else status) == 200
 
 
-def status_of(address: str, path: str) -> int:
+def fetch_http_status(address: str, path: str) -> int:
     """Returns the HTTP status of a GET request, or 0 if there is no response."""
     import http.client
 
@@ -352,14 +352,14 @@ def write_cluster(folder: DevFolder, plan: Plan) -> dict[str, Any]:
             for view in inspect_nodes(folder, plan, probe=False)
         ],
     }
-    epoch = known_epoch(folder)
+    epoch = read_recovery_epoch(folder)
     if epoch:
         document["recovery_epoch"] = epoch
     write_whole(folder.cluster, json.dumps(document, indent=2) + "\n", mode=0o600)
     return document
 
 
-def known_epoch(folder: DevFolder) -> int:
+def read_recovery_epoch(folder: DevFolder) -> int:
     """Returns the recovery epoch saved in cluster.json, or 0."""
     try:
         return int(json.loads(folder.cluster.read_text()).get("recovery_epoch", 0))
@@ -379,7 +379,7 @@ def read_key(folder: DevFolder) -> dict[str, str]:
         raise InvalidArgument("dev.credentials_damaged", f"cannot read {path}", hint="restore the file") from error
 
 
-def select(folder: DevFolder, plan: Plan, wanted: str) -> DevNode:
+def select_node(folder: DevFolder, plan: Plan, wanted: str) -> DevNode:
     """Finds a node by a name ("n2"), an id, or a number ("2"). Raises NotFound."""
     for position, node in enumerate(plan.nodes, 1):
         if wanted and wanted in {node.name, str(position), node_id(folder, node.name)}:

@@ -18,13 +18,13 @@ from dwctl.commands.features.backup.restore import KIND, AtOption, BackupOption,
 from dwctl.context import describe_override, read_cluster, remove_contexts_of
 from dwctl.dev import cluster, environment, federation, link_commands, processes
 from dwctl.dev.cluster import SETTLE_POLL_SECONDS, SETTLE_SECONDS, Report
-from dwctl.dev.federation_plan import RELAY, FederationSpec, clusters_of, region_names
+from dwctl.dev.federation_plan import RELAY, FederationSpec, find_cluster_folders, parse_region_names
 from dwctl.dev.layout import NODES_MAX, DevFolder, Supervision, daemon_names, load_plan
 from dwctl.dev.live import watch
-from dwctl.dev.selection import Chosen, DirOption, choose, folder_of
+from dwctl.dev.selection import Chosen, DirOption, find_dev_folder, select_daemons
 from dwctl.dev.tls import ensure_s3_certificate
-from dwctl.interrupts import interruptible
-from dwctl.jobs import job_arguments, require_done, watch_job_states
+from dwctl.interrupts import interrupt_on_termination
+from dwctl.jobs import prepare_job_arguments, require_done, watch_job_states
 from dwctl.output import Output
 from dwctl.session import Client, ContextOption, connected
 from dwctl.tables import Column, table
@@ -88,24 +88,24 @@ def up(
     drill: Annotated[bool, typer.Option("--drill", help="Do not restore keys, access rules or frameworks.")] = False,
 ) -> None:
     """Start a new or stopped development cluster or federation. Waits until every node serves S3."""
-    names = region_names(regions, witness)
+    names = parse_region_names(regions, witness)
     _check_zones(zones, nodes or 6, federation=bool(names))
     folder = DevFolder(root=directory)
-    at = job_arguments("backup.restore", {"at": at}, sink)["at"]
+    at = prepare_job_arguments("backup.restore", {"at": at}, sink)["at"]
     fields = {"from-backup": from_backup, "identity": identity, "at": at, "backup": backup, "policy": policy}
     founding = build_restore_options(folder, fields, nodes=nodes or 6, federation=bool(names), drill=drill)
-    supervision = supervision_of(folder, slots, release)
+    supervision = parse_supervision(folder, slots, release)
     with lock_folder(folder), sink.steps() as report:
         if names or folder.federation.exists():
             _check_federation(tls=tls, sql=sql)
             spec = FederationSpec(
                 regions=names, witness=witness, nodes=nodes or 3, profile=profile, shards=shards, devices=devices
             )
-            document = federation.up(folder, replace(spec, supervision=supervision), report)
+            document = federation.start_federation(folder, replace(spec, supervision=supervision), report)
         else:
             if tls:
                 ensure_s3_certificate(folder)
-            document = cluster.up(
+            document = cluster.start_cluster(
                 folder,
                 nodes=nodes or 6,
                 profile=profile,
@@ -137,7 +137,7 @@ def _describe_cluster(folder: DevFolder, document: dict[str, Any]) -> str:
         f"  endpoint    {s3['endpoint']}\n  access key  {s3['access_key']}\n  secret key  {s3['secret_key']}\n"
         f"  region      {s3['region']}\n  directory   {folder.root}\n"
         "  SSE-C       works over HTTP here; real clusters need TLS\n"
-        f"{trust}{_format_psql_line(document)}{restored_lines(document)}"
+        f"{trust}{_format_psql_line(document)}{format_restore_summary(document)}"
         f"{members}next: dwctl {'region list' if members else 'cluster status'}; for S3 clients: dwctl dev env; "
         f"to stop: dwctl dev down --dir {quote_for_shell(folder.root)}"
     )
@@ -182,10 +182,10 @@ def run(
             f"{folder.root} contains a federation",
             hint=f"start it with `dwctl dev up --dir {quote_for_shell(folder.root)}`",
         )
-    with lock_folder(folder), interruptible():
+    with lock_folder(folder), interrupt_on_termination():
         try:
             with sink.steps() as report:
-                document = cluster.up(folder, nodes=nodes, profile=profile, report=report)
+                document = cluster.start_cluster(folder, nodes=nodes, profile=profile, report=report)
             watch(folder, document)
         except KeyboardInterrupt:
             sink.note("stopping")
@@ -197,7 +197,7 @@ def run(
 def stop_all(folder: DevFolder) -> tuple[list[str], list[str]]:
     """Stops all daemons and removes the context. Returns all node names, and those that needed SIGKILL."""
     if folder.federation.exists():
-        return federation.down(folder)
+        return federation.stop_federation(folder)
     names = daemon_names(folder)
     killed = processes.stop(folder, names)
     if folder.plan.exists() and (folder.operator / "s3.json").exists():
@@ -210,10 +210,10 @@ def stop_all(folder: DevFolder) -> tuple[list[str], list[str]]:
 @app.command(epilog="Example: dwctl dev status --dir data")
 def status(sink: Output, directory: DirOption = None, context: ContextOption = None) -> None:
     """Show the PID, state and readiness of each daemon."""
-    folder = folder_of(directory, context)
+    folder = find_dev_folder(directory, context)
     nodes = [
         (f"{region}/{view.node.name}" if region else view.node.name, view)
-        for region, region_folder in clusters_of(folder).items()
+        for region, region_folder in find_cluster_folders(folder).items()
         for view in cluster.inspect_nodes(region_folder, load_plan(region_folder))
     ]
     columns = (
@@ -252,7 +252,7 @@ app.command(epilog=environment.EXAMPLES)(environment.env)
 @app.command(epilog="Example: dwctl dev down --dir data")
 def down(sink: Output, directory: DirOption = None, context: ContextOption = None) -> None:
     """Stop all daemons and keep the data. Does nothing if none is running."""
-    folder = folder_of(directory, context)
+    folder = find_dev_folder(directory, context)
     names, killed = stop_all(folder)
     remark = f" ({', '.join(killed)} had to be killed)" if killed else ""
     text = f"stopped {counted(len(names), 'node')}{remark}; the data is kept" if names else "nothing to stop"
@@ -262,16 +262,16 @@ def down(sink: Output, directory: DirOption = None, context: ContextOption = Non
 @app.command(epilog="Example: dwctl dev kill n2")
 def kill(sink: Output, node: NodeArgument, directory: DirOption = None, context: ContextOption = None) -> None:
     """Kill a daemon with SIGKILL to simulate a crash."""
-    chosen = choose(folder_of(directory, context), node)
+    chosen = select_daemons(find_dev_folder(directory, context), node)
     _signal_daemons(chosen, signal.SIGKILL)
-    processes.wait_gone(chosen.folder, chosen.names, processes.STOP_SECONDS)
+    processes.wait_for_exit(chosen.folder, chosen.names, processes.STOP_SECONDS)
     _report_action(sink, chosen, "killed")
 
 
 @app.command(epilog="Example: dwctl dev stop n2")
 def stop(sink: Output, node: NodeArgument, directory: DirOption = None, context: ContextOption = None) -> None:
     """Stop a daemon gracefully."""
-    chosen = choose(folder_of(directory, context), node)
+    chosen = select_daemons(find_dev_folder(directory, context), node)
     processes.stop(chosen.folder, chosen.names)
     _report_action(sink, chosen, "stopped")
 
@@ -279,7 +279,7 @@ def stop(sink: Output, node: NodeArgument, directory: DirOption = None, context:
 @app.command(epilog="Example: dwctl dev start n2")
 def start(sink: Output, node: NodeArgument, directory: DirOption = None, context: ContextOption = None) -> None:
     """Start a daemon and wait until it is ready."""
-    chosen = choose(folder_of(directory, context), node)
+    chosen = select_daemons(find_dev_folder(directory, context), node)
     for name in chosen.names:
         processes.start(chosen.folder, name)
     cluster.write_cluster(chosen.folder, chosen.plan)
@@ -290,7 +290,7 @@ def start(sink: Output, node: NodeArgument, directory: DirOption = None, context
 @app.command(epilog="Example: dwctl dev pause n2")
 def pause(sink: Output, node: NodeArgument, directory: DirOption = None, context: ContextOption = None) -> None:
     """Pause a daemon with SIGSTOP. Its connections stay open, but it does not respond."""
-    chosen = choose(folder_of(directory, context), node)
+    chosen = select_daemons(find_dev_folder(directory, context), node)
     _signal_daemons(chosen, signal.SIGSTOP)
     _report_action(sink, chosen, "paused")
 
@@ -298,12 +298,12 @@ def pause(sink: Output, node: NodeArgument, directory: DirOption = None, context
 @app.command(epilog="Example: dwctl dev resume n2")
 def resume(sink: Output, node: NodeArgument, directory: DirOption = None, context: ContextOption = None) -> None:
     """Resume a paused daemon."""
-    chosen = choose(folder_of(directory, context), node)
+    chosen = select_daemons(find_dev_folder(directory, context), node)
     _signal_daemons(chosen, signal.SIGCONT)
     _report_action(sink, chosen, "resumed")
 
 
-def supervision_of(folder: DevFolder, slots: Path | None, release: str) -> Supervision | None:
+def parse_supervision(folder: DevFolder, slots: Path | None, release: str) -> Supervision | None:
     """Builds the supervisor settings from --slots and --release. Raises InvalidArgument, NotFound or Conflict."""
     if slots is None:
         if release:
@@ -313,7 +313,7 @@ def supervision_of(folder: DevFolder, slots: Path | None, release: str) -> Super
     if not installed or (release and Release.parse(release) not in installed):
         hint = f"install it: dwd slot install ARTEFACT --slots {quote_for_shell(slots)}"
         raise NotFound("dev.no_slot", f"{slots} contains no slot {release}".rstrip(), hint=hint)
-    for region_folder in clusters_of(folder).values():
+    for region_folder in find_cluster_folders(folder).values():
         if region_folder.plan.exists() and (
             (known := load_plan(region_folder).supervision) is None or known.slots != str(directory)
         ):
@@ -339,7 +339,7 @@ def build_restore_options(
     return [*options, f"--wait-for-nodes={len(load_plan(folder).nodes) if folder.plan.exists() else nodes}"]
 
 
-def restored_lines(document: Mapping[str, Any]) -> str:
+def format_restore_summary(document: Mapping[str, Any]) -> str:
     """Returns the lines that `dev up` prints about a restore, if there was one."""
     if (restore := document.get("restore")) is None:
         return ""

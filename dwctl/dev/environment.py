@@ -11,7 +11,7 @@ from typing import Annotated, assert_never
 import typer
 
 from dwctl.context import find_cluster
-from dwctl.dev.selection import DirOption, folder_of
+from dwctl.dev.selection import DirOption, find_dev_folder
 from dwctl.output import Output, print_exact
 from dwctl.session import ContextOption
 from dwd.base.client_variables import CONTEXT_VARIABLE, STALE, s3_variables, shell_lines
@@ -43,7 +43,7 @@ def env(
     secret key.
     """
     path = find_cluster(str(directory.absolute()) if directory else context).path.resolve()
-    facts = {**_read_s3_settings(folder_of(None, str(path)).cluster, path), "context": str(path)}
+    facts = {**_read_s3_settings(find_dev_folder(None, str(path)).cluster, path), "context": str(path)}
     if sink.as_json:
         sink.value(facts, "")
     else:

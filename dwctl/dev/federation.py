@@ -23,7 +23,7 @@ from dwd.base.escaping import quote_for_shell
 STEP_SECONDS = 90.0
 
 
-def up(folder: DevFolder, spec: FederationSpec, report: cluster.Report) -> dict[str, Any]:
+def start_federation(folder: DevFolder, spec: FederationSpec, report: cluster.Report) -> dict[str, Any]:
     """Starts the federation, or completes an interrupted start, and clears all link faults.
 
     Returns cluster.json once the first region's access key has reached every data region.
@@ -36,7 +36,7 @@ def up(folder: DevFolder, spec: FederationSpec, report: cluster.Report) -> dict[
 
     def start(name: str) -> None:
         region_folder = folder.region(name)
-        cluster.bring_up(region_folder, load_plan(region_folder), lambda text: report(f"{name}: {text}"))
+        cluster.start_planned_nodes(region_folder, load_plan(region_folder), lambda text: report(f"{name}: {text}"))
 
     with ThreadPoolExecutor(len(plan.regions)) as pool:
         list(pool.map(start, plan.regions))
@@ -47,7 +47,7 @@ def up(folder: DevFolder, spec: FederationSpec, report: cluster.Report) -> dict[
     return document
 
 
-def down(folder: DevFolder) -> tuple[list[str], list[str]]:
+def stop_federation(folder: DevFolder) -> tuple[list[str], list[str]]:
     """Stops all daemons and the relay between regions, even if the plan files are damaged.
 
     Returns the names of all nodes, and the names of the processes that had to be killed.

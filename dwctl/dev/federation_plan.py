@@ -58,7 +58,7 @@ class FederationPlan:
         return wanted.lower()
 
 
-def region_names(text: str, witness: str) -> tuple[str, ...]:
+def parse_region_names(text: str, witness: str) -> tuple[str, ...]:
     """Parses --regions into region names, with the witness last.
 
     Returns an empty tuple for a single cluster. Raises InvalidArgument.
@@ -103,7 +103,7 @@ def load_federation(folder: DevFolder) -> FederationPlan:
         ) from error
 
 
-def clusters_of(folder: DevFolder) -> dict[str, DevFolder]:
+def find_cluster_folders(folder: DevFolder) -> dict[str, DevFolder]:
     """Maps each region of a federation to its folder. A single cluster's folder is returned under an empty name."""
     if not folder.federation.exists():
         return {"": folder}

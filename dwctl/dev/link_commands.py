@@ -13,7 +13,7 @@ from dwctl.dev import links
 from dwctl.dev.federation_plan import load_federation
 from dwctl.dev.layout import DevFolder
 from dwctl.dev.links import LinkState, Pair, Rule
-from dwctl.dev.selection import DirOption, folder_of
+from dwctl.dev.selection import DirOption, find_dev_folder
 from dwctl.output import Output
 from dwctl.session import ContextOption
 from dwctl.tables import Column, table
@@ -38,7 +38,7 @@ def show(
     context: ContextOption = None,
 ) -> None:
     """Show the state and the transferred bytes of each link, per direction."""
-    folder = folder_of(directory, context)
+    folder = find_dev_folder(directory, context)
     _show(sink, folder, _select_links(folder, one, other))
 
 
@@ -55,15 +55,15 @@ def cut(
 ) -> None:
     """Drop all traffic on a link in both directions, or on all links of a region."""
     state = LinkState.RESET if reset else LinkState.CUT
-    _change_links(sink, folder_of(directory, context), one, other, lambda rule: replace(rule, state=state))
+    _change_links(sink, find_dev_folder(directory, context), one, other, lambda rule: replace(rule, state=state))
 
 
 @app.command(name="one-way", epilog="Example: dwctl dev link one-way eu us")
 def one_way(sink: Output, one: One, other: Other, directory: DirOption = None, context: ContextOption = None) -> None:
     """Cut a link in one direction: requests from the first region succeed, and those from the second are lost."""
-    folder = folder_of(directory, context)
+    folder = find_dev_folder(directory, context)
     out, back = sorted(_select_links(folder, one, other), key=lambda pair: pair[0] != one.lower())
-    links.change(
+    links.edit_rules(
         folder, {out: lambda r: replace(r, state=LinkState.OPEN), back: lambda r: replace(r, state=LinkState.CUT)}
     )
     _show(sink, folder, [out, back])
@@ -78,7 +78,7 @@ def heal(
     context: ContextOption = None,
 ) -> None:
     """Restore links, and remove their delays and rate limits."""
-    _change_links(sink, folder_of(directory, context), one, other, lambda _: Rule())
+    _change_links(sink, find_dev_folder(directory, context), one, other, lambda _: Rule())
 
 
 @app.command(epilog="Example: dwctl dev link delay eu us 100")
@@ -91,7 +91,9 @@ def delay(
     context: ContextOption = None,
 ) -> None:
     """Add latency to a link. Each direction gets half of the round-trip time."""
-    _change_links(sink, folder_of(directory, context), one, other, lambda r: replace(r, delay_ms=milliseconds / 2))
+    _change_links(
+        sink, find_dev_folder(directory, context), one, other, lambda r: replace(r, delay_ms=milliseconds / 2)
+    )
 
 
 @app.command(epilog="Example: dwctl dev link rate eu us 125KB")
@@ -105,7 +107,7 @@ def rate(
 ) -> None:
     """Limit the bandwidth of a link."""
     limit = parse_rate(size.removesuffix("/s"))  # here "Mb/s" has always meant bytes
-    _change_links(sink, folder_of(directory, context), one, other, lambda r: replace(r, bytes_per_second=limit))
+    _change_links(sink, find_dev_folder(directory, context), one, other, lambda r: replace(r, bytes_per_second=limit))
 
 
 def _select_links(folder: DevFolder, first: str | None, second: str | None) -> list[Pair]:
@@ -122,7 +124,7 @@ def _change_links(
     sink: Output, folder: DevFolder, first: str | None, second: str | None, edit: Callable[[Rule], Rule]
 ) -> None:
     pairs = _select_links(folder, first, second)
-    links.change(folder, dict.fromkeys(pairs, edit))
+    links.edit_rules(folder, dict.fromkeys(pairs, edit))
     _show(sink, folder, pairs)
 
 

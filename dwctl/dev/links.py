@@ -60,7 +60,7 @@ def read_rules(folder: DevFolder) -> dict[Pair, Rule]:
         raise InvalidArgument("dev.links_damaged", f"cannot read {path}", hint="delete the file") from error
 
 
-def change(folder: DevFolder, edits: Mapping[Pair, Callable[[Rule], Rule]]) -> None:
+def edit_rules(folder: DevFolder, edits: Mapping[Pair, Callable[[Rule], Rule]]) -> None:
     """Edits the rules and waits until the relay applies them. Raises Unavailable if it does not respond."""
     fetch_byte_counts(folder)
     with folder.config(RELAY).open("rb") as lock:

@@ -73,14 +73,14 @@ def _refresh_view(folder: DevFolder, names: list[str], live: Live, console: Cons
         while is_any_running(folder, names):
             status = cluster_status(client)
             samples.append((time.monotonic(), status.usage.bytes))
-            head = [*lines, f"storing {rate(samples)}   Ctrl-C stops the cluster and keeps the data", ""]
+            head = [*lines, f"storing {format_write_rate(samples)}   Ctrl-C stops the cluster and keeps the data", ""]
             height = console.height - len(head) - 1
             page = status_page.render_status_page(status, width=console.width, height=height)
             live.update(Group(*head, page), refresh=True)
             time.sleep(REFRESH_SECONDS)
 
 
-def rate(samples: deque[tuple[float, int]]) -> str:
+def format_write_rate(samples: deque[tuple[float, int]]) -> str:
     """Formats the growth of stored bytes per second, from (seconds, bytes) samples."""
     (start, first), (end, last) = samples[0], samples[-1]
     return f"{format_bytes(int(max(0, last - first) / (end - start)) if end > start else 0)}/s"

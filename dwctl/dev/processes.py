@@ -34,13 +34,13 @@ def daemon(*arguments: str) -> list[str]:
     return [sys.executable, "-m", "dwd.node.cli", *arguments]
 
 
-def supervision(folder: DevFolder) -> Supervision | None:
+def load_supervision(folder: DevFolder) -> Supervision | None:
     """Returns the supervisor settings from the cluster's plan, or None if the nodes run without supervisors."""
     return load_plan(folder).supervision if folder.plan.exists() else None
 
 
 def _build_run_command(folder: DevFolder) -> list[str]:
-    if (settings := supervision(folder)) is None:
+    if (settings := load_supervision(folder)) is None:
         return daemon("run")
     return daemon("slot", "run", "--slots", settings.slots, "--initial", settings.release)
 
@@ -143,12 +143,12 @@ def signal_node(folder: DevFolder, name: str, number: signal.Signals) -> None:
             hint=f"start it: dwctl dev start {name} --dir {quote_for_shell(folder.root)}",
         )
     try:
-        (os.kill if supervision(folder) is None else os.killpg)(pid, number)
+        (os.kill if load_supervision(folder) is None else os.killpg)(pid, number)
     except ProcessLookupError as error:
         raise Unavailable("dev.not_running", f"{name} has just exited", hint=f"see {folder.log(name)}") from error
 
 
-def wait_gone(folder: DevFolder, names: list[str], seconds: float) -> list[str]:
+def wait_for_exit(folder: DevFolder, names: list[str], seconds: float) -> list[str]:
     """Waits for the daemons to exit, and returns the names of those still running."""
     deadline = time.monotonic() + seconds
     while (left := [n for n in names if live_pid(folder, n) is not None]) and time.monotonic() < deadline:
@@ -172,10 +172,10 @@ def stop(folder: DevFolder, names: list[str]) -> list[str]:
     for name in names:
         _signal_if_running(folder, name, signal.SIGTERM)
         _signal_if_running(folder, name, signal.SIGCONT)
-    stubborn = wait_gone(folder, names, STOP_SECONDS)
+    stubborn = wait_for_exit(folder, names, STOP_SECONDS)
     for name in stubborn:
         _signal_if_running(folder, name, signal.SIGKILL)
-    wait_gone(folder, stubborn, STOP_SECONDS)
+    wait_for_exit(folder, stubborn, STOP_SECONDS)
     return stubborn
 
 

@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from dwctl.context import find_cluster
-from dwctl.dev.cluster import select
+from dwctl.dev.cluster import select_node
 from dwctl.dev.federation_plan import load_federation
 from dwctl.dev.layout import DevFolder, Plan, load_plan
 from dwd.base.frozen import frozen
@@ -28,7 +28,7 @@ class Chosen:
     label: str
 
 
-def folder_of(chosen: Path | None, context: str | None) -> DevFolder:
+def find_dev_folder(chosen: Path | None, context: str | None) -> DevFolder:
     """Returns --dir if given. Otherwise returns the directory of the context's federation or cluster."""
     if chosen is not None:
         return DevFolder(root=chosen)
@@ -37,17 +37,17 @@ def folder_of(chosen: Path | None, context: str | None) -> DevFolder:
     return parent if parent.federation.exists() else DevFolder(root=root)
 
 
-def choose(folder: DevFolder, wanted: str) -> Chosen:
+def select_daemons(folder: DevFolder, wanted: str) -> Chosen:
     """Selects the daemons that `wanted` names. Raises NotFound.
 
     In a single cluster, `wanted` is a node ("n2"). In a federation, it is a whole region ("us") or one node ("us/n2").
     """
     if not folder.federation.exists():
         plan = load_plan(folder)
-        name = select(folder, plan, wanted).name
+        name = select_node(folder, plan, wanted).name
         return Chosen(folder=folder, plan=plan, names=[name], label=name)
     region, slash, node = wanted.partition("/")
     region_folder = folder.region(load_federation(folder).require_region(region))
     plan = load_plan(region_folder)
-    names = [select(region_folder, plan, node).name] if slash else [each.name for each in plan.nodes]
+    names = [select_node(region_folder, plan, node).name] if slash else [each.name for each in plan.nodes]
     return Chosen(folder=region_folder, plan=plan, names=names, label=f"{region}/{names[0]}" if slash else region)

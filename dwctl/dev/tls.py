@@ -21,13 +21,13 @@ def ensure_s3_certificate(folder: DevFolder) -> None:
     if folder.s3_certificate.exists():
         return
     processes.require_down(folder, "without TLS")
-    key, certificate = self_signed("127.0.0.1")
+    key, certificate = create_self_signed_certificate("127.0.0.1")
     folder.s3_certificate.parent.mkdir(parents=True, exist_ok=True)
     write_whole(folder.s3_key, key, mode=0o600)
     write_whole(folder.s3_certificate, certificate)
 
 
-def self_signed(address: str) -> tuple[str, str]:
+def create_self_signed_certificate(address: str) -> tuple[str, str]:
     """Returns a key and its certificate for localhost and an IP address, both in PEM."""
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes

@@ -66,7 +66,7 @@ class Collector:
         if name == "status":
             self._archive.add("status.txt", _format_status(reply))
         elif name == "doctor":
-            self._archive.add("doctor.txt", _to_text(doctor_page.lines(reply, TEXT_COLUMNS, everything=True)))
+            self._archive.add("doctor.txt", _to_text(doctor_page.render_report(reply, TEXT_COLUMNS, everything=True)))
 
     def _collect_node_piece(self, client: Client, node: NodeEntry, name: str) -> None:
         path = f"nodes/{node.name or node.id}/{name}"

@@ -20,7 +20,7 @@ INDENT = 12
 """The width of the label column, which fits the longest state, "incomplete"."""
 
 
-def lines(found: diagnosis_pb2.RunChecksReply, width: int, *, everything: bool) -> Iterator[Line]:
+def render_report(found: diagnosis_pb2.RunChecksReply, width: int, *, everything: bool) -> Iterator[Line]:
     """Yields the report's lines.
 
     With `everything`, all findings are listed, and so are the checks that found nothing.
@@ -62,7 +62,7 @@ def needs_attention(found: diagnosis_pb2.RunChecksReply) -> bool:
     return any(check.state in {"critical", "warning"} or check.missing for check in found.checks)
 
 
-def findings(found: diagnosis_pb2.RunChecksReply) -> Table:
+def build_findings_table(found: diagnosis_pb2.RunChecksReply) -> Table:
     columns = ("check", Column(name="severity", is_state=True), "subject", "evidence", "consequence", "command")
     rows = [
         (check.name, finding.severity, finding.subject, finding.evidence, check.consequence, finding.command)

@@ -29,7 +29,7 @@ class Measured:
     reply: diagnosis_pb2.MeasurePartReply
 
 
-def figures(found: Sequence[Measured], *, short: bool) -> Table:
+def build_results_table(found: Sequence[Measured], *, short: bool) -> Table:
     """Builds the table of measurements. With `short`, long paths are reduced to their last component."""
     rows = [
         (
@@ -45,7 +45,7 @@ def figures(found: Sequence[Measured], *, short: bool) -> Table:
     return table("figures", COLUMNS, rows)
 
 
-def remarks(found: Sequence[Measured]) -> Iterator[str]:
+def format_remarks(found: Sequence[Measured]) -> Iterator[str]:
     """Yields each distinct piece of advice with the affected parts, then the failed measurements."""
     advised: dict[str, dict[str, None]] = {}
     for result in found:

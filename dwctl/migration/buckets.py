@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from dwctl.migration.minio_export import BUCKET_FILES
 from dwctl.migration.minio_lifecycle import translate_lifecycle
-from dwctl.migration.minio_policies import describe_stricter_access, means_the_same, translate
+from dwctl.migration.minio_policies import describe_stricter_access, is_same_policy, translate
 from dwctl.migration.plan import Plan
 from dwctl.migration.source import Source
 from dwd.base.errors import DwError
@@ -87,7 +87,7 @@ class BucketPlanner:
     def _plan_minio_compatibility(self, name: str, *, exists: bool) -> None:
         """Plans to enable MinIO compatibility, unless the bucket already overrides that setting."""
         plan, client = self._plan, self._client
-        if not plan.can_be_compatible():
+        if not plan.supports_minio_mode():
             return
         query = client.settings_pb.ListClusterSettingsRequest(name=_COMPATIBLE, bucket=name)
         values = client.ask(client.settings.ListClusterSettings, query).settings if exists else ()
@@ -95,7 +95,7 @@ class BucketPlanner:
             change = client.settings_pb.SettingWish(name=_COMPATIBLE, value="on", bucket=name)
             request = client.settings_pb.SettingsChangeRequest(wishes=[change], reason="migration from MinIO")
             plan.add("bucket setting", client.settings.ChangeSettings, request)
-            plan.note_once(f"buckets get {_COMPATIBLE}, so they allow every CORS origin, as MinIO does by default")
+            plan.add_note_once(f"buckets get {_COMPATIBLE}, so they allow every CORS origin, as MinIO does by default")
 
     def _find_obstacle(self, bucket: Bucket, config: BucketConfigurationInfo) -> str:
         """Returns why an existing bucket cannot receive the objects, or an empty string."""
@@ -157,7 +157,7 @@ class BucketPlanner:
             plan.omissions.append(f"bucket {name}: its policy, which is not JSON")
             return
         plan.notes += [f"the policy of bucket {name} loses {what}" for what in translated.dropped]
-        if current and not (translated.document and means_the_same(current, translated.document)):
+        if current and not (translated.document and is_same_policy(current, translated.document)):
             plan.conflicts.append(f"bucket {name} has another policy; remove it, or make both the same")
         if current or not translated.document:
             return

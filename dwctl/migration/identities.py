@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 from dwctl.credentials import now_unix_ms
 from dwctl.migration.minio_export import IamExport, Key
-from dwctl.migration.minio_policies import describe_stricter_access, limit_key_policy, means_the_same, translate
+from dwctl.migration.minio_policies import describe_stricter_access, is_same_policy, limit_key_policy, translate
 from dwctl.migration.plan import Plan
 from dwd.base.errors import AlreadyExists, NotFound
 from dwd.base.units import first_few
@@ -133,7 +133,7 @@ class IdentityPlanner:
 
     def _has_same_policy(self, name: str, document: str) -> bool:
         client = self._client
-        return means_the_same(client.ask(client.iam.GetIamPolicy, client.iam_pb.IamName(name=name)).document, document)
+        return is_same_policy(client.ask(client.iam.GetIamPolicy, client.iam_pb.IamName(name=name)).document, document)
 
     def _plan_group(self, name: str) -> str:
         plan, client, target = self._plan, self._client, self._claim_name("group", name)
@@ -170,11 +170,11 @@ class IdentityPlanner:
             return
         held = {*policies, *(policy_name for group in groups for policy_name in self._get_group_policies(group))}
         self._plan_user_status(name, target, existing, held, enabled=enabled)
-        if not (existing.minio_compatible or existing.keys) and plan.can_be_compatible():
+        if not (existing.minio_compatible or existing.keys) and plan.supports_minio_mode():
             plan.add("user setting", client.stub.SetUser, client.pb.SetUserRequest(name=target, minio_compatible=True))
-        owns_buckets = not existing.minio_compatible and (existing.keys or not plan.can_be_compatible())
+        owns_buckets = not existing.minio_compatible and (existing.keys or not plan.supports_minio_mode())
         ownership = "have full access to buckets that they create, and " if owns_buckets else ""
-        plan.note_once(f"unlike in MinIO, users {ownership}may abort their own uploads")
+        plan.add_note_once(f"unlike in MinIO, users {ownership}may abort their own uploads")
         for policy in sorted(set(attached) - set(existing.policies)):
             plan.add("attachment", client.iam.AttachIamPolicy, client.iam_pb.IamAttachment(name=policy, users=[target]))
         for group in sorted(set(groups.values()) - set(existing.groups)):
@@ -291,7 +291,7 @@ class IdentityPlanner:
         if policy is None or not key.has_policy:
             return policy is None and not key.has_policy
         stored = self._client.ask(self._client.iam.GetAccessKey, self._client.iam_pb.GetAccessKeyRequest(id=key.id))
-        return means_the_same(stored.policy, translate(policy).document or "{}")
+        return is_same_policy(stored.policy, translate(policy).document or "{}")
 
     def _check_field(self, field: str, value: str) -> str:
         client = self._client

@@ -80,7 +80,7 @@ def translate_actions(statement: Mapping[str, Any]) -> frozenset[str]:
     return decided | (named & {"s3:ListBucketVersions"})
 
 
-def spell_actions(actions: Set[str], statement: Mapping[str, Any]) -> dict[str, list[str]]:
+def build_action_element(actions: Set[str], statement: Mapping[str, Any]) -> dict[str, list[str]]:
     """Builds an Action or NotAction element that covers exactly `actions`.
 
     The statement's wildcard patterns are kept if they match nothing outside `actions`.

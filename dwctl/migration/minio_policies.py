@@ -21,9 +21,9 @@ from dwctl.migration.minio_actions import (
     ON_BUCKETS,
     ON_OBJECT_ACLS,
     ON_OBJECTS,
+    build_action_element,
     expand_actions,
     match_actions,
-    spell_actions,
     translate_actions,
 )
 from dwctl.migration.minio_conditions import OF_SIGNED_REQUESTS, translate_conditions
@@ -112,7 +112,7 @@ def limit_key_policy(policy: Any, of_user: Iterable[Any]) -> Any:
     return {"Statement": [*_read_statements(policy), denial]}
 
 
-def means_the_same(one: str, other: str) -> bool:
+def is_same_policy(one: str, other: str) -> bool:
     """Compares two documents without regard to the order of their lists."""
     return bool(_sort_deeply(json.loads(one)) == _sort_deeply(json.loads(other)))
 
@@ -177,7 +177,7 @@ def _translate_statement(statement: Statement, *, of_bucket: bool) -> Iterator[S
     for chosen, patterns in (_split_for_bucket if of_bucket else _split_for_user)(statement, actions):
         if chosen and (patterns or element == "NotResource"):
             resources = {element: sorted(_ARN + name for name in patterns)} if patterns else {"Resource": [f"{_ARN}*"]}
-            yield rest | spell_actions(chosen, statement) | resources
+            yield rest | build_action_element(chosen, statement) | resources
 
 
 def _split_for_bucket(statement: Statement, actions: frozenset[str]) -> Iterator[tuple[frozenset[str], set[str]]]:

@@ -45,18 +45,18 @@ class Plan:
         request = self.client.configuration_pb.BucketDocumentRequest(bucket=bucket, kind=kind, document=document)
         return self.client.ask(self.client.configuration.CheckDocument, request)
 
-    def note_once(self, note: str) -> None:
+    def add_note_once(self, note: str) -> None:
         if note not in self.notes:
             self.notes.append(note)
 
-    def can_be_compatible(self) -> bool:
+    def supports_minio_mode(self) -> bool:
         """Returns whether the cluster supports MinIO compatibility, and adds a note if not."""
         if self._active_version is None:
             request = self.client.upgrades_pb.ListMigrationsRequest()
             reply = self.client.ask(self.client.upgrades.ListMigrations, request, seconds=VERSION_SECONDS)
             self._active_version = reply.active_version
         if self._active_version < MINIO_COMPATIBLE_VERSION:
-            self.note_once("MinIO compatibility stays off, unless you first finalize the upgrade to dwd 1.3")
+            self.add_note_once("MinIO compatibility stays off, unless you first finalize the upgrade to dwd 1.3")
         return self._active_version >= MINIO_COMPATIBLE_VERSION
 
     def additions(self) -> Counter[str]:

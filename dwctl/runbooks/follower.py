@@ -16,7 +16,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
-from dwctl.interrupts import interruptible
+from dwctl.interrupts import interrupt_on_termination
 from dwctl.invocation import current
 from dwctl.jobs import AGAIN_SECONDS, SILENT_SECONDS_MAX
 from dwctl.output import Output
@@ -116,7 +116,7 @@ class Follower:
         report.attempt = claim.attempt
         chosen = {CONTEXT_VARIABLE: self._context} if self._context else {}
         try:
-            with interruptible():
+            with interrupt_on_termination():
                 cancelled = partial(self._is_cancelled, client, step.step)
                 result = run_script(claim.script, {**chosen, **claim.environment}, claim.seconds, cancelled)
         except KeyboardInterrupt:

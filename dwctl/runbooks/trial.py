@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from dwctl.interrupts import interruptible
+from dwctl.interrupts import interrupt_on_termination
 from dwd.base.errors import DwError, InvalidArgument
 
 if TYPE_CHECKING:
@@ -37,14 +37,14 @@ class Trial:
         if step.wants == "approval":
             approver = self._root / f"approver{len(step.replies) + 1}"
             if not approver.exists():
-                self.dwctl("operator", "add", approver.name, "--role", "admin", "--out", str(approver))
-            self.dwctl("runbook", "approve", job, "--step", step.step, "--yes", "--context", str(approver))
+                self.run_dwctl("operator", "add", approver.name, "--role", "admin", "--out", str(approver))
+            self.run_dwctl("runbook", "approve", job, "--step", step.step, "--yes", "--context", str(approver))
         elif (name := step.step.partition(".")[0]) in self._answers:
-            self.dwctl("runbook", "answer", "--step", step.step, "--", job, self._answers[name])
+            self.run_dwctl("runbook", "answer", "--step", step.step, "--", job, self._answers[name])
         else:
             raise InvalidArgument("runbook.no_answer", f"{name} needs an answer", hint=f"pass --answer {name}=TEXT")
 
-    def dwctl(self, *words: str) -> None:
+    def run_dwctl(self, *words: str) -> None:
         """Runs a dwctl command against the test cluster. Raises DwError."""
         environment = {**os.environ, "XDG_CONFIG_HOME": str(self._root), "DWCTL_CLUSTER": self.context}
         command = [sys.executable, "-m", PROGRAM, *words]
@@ -56,13 +56,13 @@ class Trial:
 
 
 @contextmanager
-def trial(*, nodes: int, regions: str, answers: Mapping[str, str]) -> Iterator[Trial]:
+def start_trial_cluster(*, nodes: int, regions: str, answers: Mapping[str, str]) -> Iterator[Trial]:
     """Starts a temporary development cluster, and removes it when the block exits, even after an error."""
-    with interruptible(), tempfile.TemporaryDirectory(prefix="dwd-runbook-") as root:
+    with interrupt_on_termination(), tempfile.TemporaryDirectory(prefix="dwd-runbook-") as root:
         scratch = Trial(Path(root), answers)
         try:
-            scratch.dwctl("dev", "up", "--nodes", str(nodes), "--regions", regions, "--dir", scratch.context)
+            scratch.run_dwctl("dev", "up", "--nodes", str(nodes), "--regions", regions, "--dir", scratch.context)
             yield scratch
         finally:
             if any(Path(scratch.context).glob("*.json")):
-                scratch.dwctl("dev", "down", "--dir", scratch.context)
+                scratch.run_dwctl("dev", "down", "--dir", scratch.context)

@@ -13,7 +13,7 @@ from dwctl.conditions import parse_condition, wait_until
 from dwctl.context import find_cluster
 from dwctl.credentials import now_unix_ms
 from dwctl.jobs import require_done, submit_job, watch_job_states
-from dwctl.plans import PLAN_SECONDS, plan_lines, plan_seconds, to_agreed_plan
+from dwctl.plans import PLAN_SECONDS, format_plan, planning_timeout, to_agreed_plan
 from dwctl.scripting.calls import Method
 from dwctl.scripting.connections import Connections
 from dwd.base.errors import InvalidArgument, OutcomeUnknown, Unavailable
@@ -75,7 +75,7 @@ class Client(AdminMethods):
         wait_until(self._connections.connect, checks, time.monotonic() + _parse_timeout(timeout), lambda _: None)
 
     def _call(self, file: str, service: str, method: str, fields: dict[str, Any], *, changing: bool) -> Any:
-        seconds = max(self._seconds, plan_seconds(fields["kind"])) if method in _PLANNING else self._seconds
+        seconds = max(self._seconds, planning_timeout(fields["kind"])) if method in _PLANNING else self._seconds
         return Method(file, service, method, changing=changing).call(self._connections, fields, seconds)
 
 
@@ -88,7 +88,7 @@ class Plan:
         self.info = info
 
     def __str__(self) -> str:
-        return "\n".join(plan_lines(self.info))
+        return "\n".join(format_plan(self.info))
 
     def start(self) -> Job:
         """Starts exactly this plan. Raises Conflict if it has changed, or another operator started the job first."""

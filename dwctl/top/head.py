@@ -22,7 +22,7 @@ FIGURES_CHARS = 57
 SPARKLINE_CELLS_MIN = 8
 
 
-def head(found: diagnosis_pb2.Overview, rates: Rates, width: int, *, reasons_max: int) -> list[Line]:
+def render_header(found: diagnosis_pb2.Overview, rates: Rates, width: int, *, reasons_max: int) -> list[Line]:
     lines = [_render_title(found, width), *_render_traffic(rates, width), _render_healing(found)]
     if found.status.regions:
         lines.append([_render_label("regions"), (found.status.regions, "")])

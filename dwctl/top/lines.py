@@ -18,7 +18,7 @@ def width_of_line(line: Line) -> int:
     return sum(width_of_text(text) for text, _ in line)
 
 
-def cut(line: Line, width: int) -> Line:
+def truncate_line(line: Line, width: int) -> Line:
     """Escapes control characters and truncates the line to `width` columns."""
     line = [(escape_invisible(text), style) for text, style in line]
     if width_of_line(line) <= width:
@@ -39,5 +39,5 @@ def cut(line: Line, width: int) -> Line:
 def justify_line(left: Line, right: Line, width: int, *, fill: tuple[str, str] = (" ", "")) -> Line:
     """Aligns `right` to the right edge, and truncates `left` to make room."""
     room = width - width_of_line(right)
-    left = cut(left, room)
+    left = truncate_line(left, room)
     return [*left, (fill[0] * (room - width_of_line(left)), fill[1]), *right]

@@ -10,8 +10,8 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from dwctl.top.page import Picture, page
-from dwctl.top.panels import panels
+from dwctl.top.page import Picture, render_screen
+from dwctl.top.panels import build_panels
 from dwctl.top.rates import Rates
 from dwctl.top.screen import Screen
 from dwctl.top.view import View
@@ -32,7 +32,7 @@ class Poller:
         self._failure: Exception | None = None
         threading.Thread(target=self._run, args=(answers, screen), name="asker", daemon=True).start()
 
-    def take(self) -> diagnosis_pb2.Overview | DwError | None:
+    def pop_latest(self) -> diagnosis_pb2.Overview | DwError | None:
         """Returns the newest unread response, or None. Re-raises any error that stopped the polling thread."""
         if self._failure is not None:
             raise self._failure
@@ -48,10 +48,10 @@ class Poller:
             screen.wake()
 
 
-def picture_of(found: diagnosis_pb2.Overview, rates: Rates) -> Picture:
+def build_picture(found: diagnosis_pb2.Overview, rates: Rates) -> Picture:
     """Updates `rates` with the overview and builds the panels."""
     rates.update(found)
-    return Picture(found=found, rates=rates, panels=panels(found, rates))
+    return Picture(found=found, rates=rates, panels=build_panels(found, rates))
 
 
 def run(answers: Iterator[diagnosis_pb2.Overview | DwError], view: View, interval_seconds: float) -> None:
@@ -59,18 +59,18 @@ def run(answers: Iterator[diagnosis_pb2.Overview | DwError], view: View, interva
     first = next(answers)
     if isinstance(first, DwError):
         raise first
-    picture, last_reply, error = picture_of(first, Rates()), time.monotonic(), ""
+    picture, last_reply, error = build_picture(first, Rates()), time.monotonic(), ""
     with Screen() as screen, suppress(EOFError):
         poller = Poller(answers, screen)
         while not view.done:
-            answer = poller.take()
+            answer = poller.pop_latest()
             if isinstance(answer, DwError):
                 error = f", trying other nodes: {answer.message}"
             elif answer is not None:
-                picture, last_reply, error = picture_of(answer, picture.rates), time.monotonic(), ""
+                picture, last_reply, error = build_picture(answer, picture.rates), time.monotonic(), ""
             age = time.monotonic() - last_reply
             seconds_left = interval_seconds + LATE_SECONDS - age
             trouble = f"out of date for {age:.0f} s{error}" if error or seconds_left <= 0 else ""
-            screen.draw(page(replace(picture, trouble=trouble), view, *screen.size()))
+            screen.draw(render_screen(replace(picture, trouble=trouble), view, *screen.size()))
             for key in screen.wait(1.0 if trouble else seconds_left):
-                view.press(key, picture.panels)
+                view.handle_key(key, picture.panels)

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 from dwctl.tables import PADDING, Column, Line, Table, select_visible_columns
 from dwctl.top.cells import NUMBER_CHARS
-from dwctl.top.head import head
-from dwctl.top.lines import cut, justify_line, width_of_line, width_of_text
+from dwctl.top.head import render_header
+from dwctl.top.lines import justify_line, truncate_line, width_of_line, width_of_text
 from dwctl.top.panels import Panel, Row
 from dwctl.top.rates import Rates
 from dwctl.top.view import KEYS, View
@@ -45,9 +45,9 @@ class Picture:
     trouble: str = ""
 
 
-def page(picture: Picture, view: View, width: int, height: int) -> list[Line]:
+def render_screen(picture: Picture, view: View, width: int, height: int) -> list[Line]:
     """Renders the whole screen as exactly `height` lines, none wider than `width`."""
-    lines = head(picture.found, picture.rates, width, reasons_max=max(1, height // 12))
+    lines = render_header(picture.found, picture.rates, width, reasons_max=max(1, height // 12))
     if picture.trouble:
         lines[0] = justify_line([(f" {picture.trouble}", "bold red reverse")], [], width, fill=(" ", "red reverse"))
     room = max(0, height - 1 - len(lines))
@@ -58,12 +58,12 @@ def page(picture: Picture, view: View, width: int, height: int) -> list[Line]:
     else:
         lines += _render_panels(picture.panels, view, width, room, airy=height >= AIRY_LINES)
     body = (lines + [[]] * height)[: max(0, height - 1)]
-    return [cut(line, width) for line in (*body, _render_footer(view, width))][:height]
+    return [truncate_line(line, width) for line in (*body, _render_footer(view, width))][:height]
 
 
 def render_snapshot(picture: Picture, view: View, width: int) -> list[Line]:
     """Renders the header and all rows of every panel, for output that is not limited to one screen."""
-    lines = head(picture.found, picture.rates, width, reasons_max=len(picture.found.status.reasons) + 1)
+    lines = render_header(picture.found, picture.rates, width, reasons_max=len(picture.found.status.reasons) + 1)
     return below(lines, picture.panels, view, width)
 
 
@@ -72,7 +72,7 @@ def below(lines: list[Line], panels: Sequence[Panel], view: View, width: int) ->
     for number, panel in enumerate(panels):
         rows = view.rows(panel)
         lines += [[], *_render_panel(number, panel, rows, view, width, len(rows), live=False)]
-    return [cut(line, width) for line in lines]
+    return [truncate_line(line, width) for line in lines]
 
 
 def _render_panels(panels: Sequence[Panel], view: View, width: int, room: int, *, airy: bool) -> Iterator[Line]:
@@ -98,7 +98,7 @@ def _render_panel(
     position = view.position(panel, rows) if focused else 0
     first = max(0, min(position - count // 2, len(rows) - count))
     on_screen = rows[first : first + count]
-    column, descending = view.sorting(panel)
+    column, descending = view.sort_order(panel)
     summary = f"{first + 1}-{first + count} of {len(rows)}" if count < len(rows) else str(len(rows) or "none")
     sorting = f"by {panel.columns[column].name} {'↓' if descending else '↑'}" if focused and rows else ""
     lines = [

@@ -120,7 +120,7 @@ EVENT_COLUMNS = (
 )
 
 
-def panels(found: diagnosis_pb2.Overview, rates: Rates) -> tuple[Panel, ...]:
+def build_panels(found: diagnosis_pb2.Overview, rates: Rates) -> tuple[Panel, ...]:
     names = {node.id: node.name or node.id for node in found.status.nodes}
     loads = {shard.group: shard for shard in found.shards}
     shards = tuple(_build_shard_row(group, loads.get(group.group), names) for group in found.status.groups)
@@ -279,7 +279,7 @@ def _render_histogram(flow: Flow) -> Facts:
 def _build_job_row(job: jobs_pb2.JobInfo) -> Row:
     done = min(1.0, job.done / job.total) if job.total else job.step / max(1, len(job.steps))
     waits = job_display.describe_blocker(job_display.Seen(job=job))
-    doing = "  ".join(filter(None, (job_display.step_of(job), job_display.counts_of(job), waits)))
+    doing = "  ".join(filter(None, (job_display.format_job_step(job), job_display.format_job_counts(job), waits)))
     row = (
         *(Cell(job.job, "bold"), Cell(job.kind), cells.bar(done, high=2), cells.share(done, high=2)),
         *(cells.seconds(max(0, job.now_unix_ms - job.created_unix_ms) / 1000), Cell(job.runner_name or "-")),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
-from dwctl.commands.features.metrics.figures import step_for, values_of
+from dwctl.commands.features.metrics.figures import choose_step_seconds, values_of
 from dwctl.session import STATUS_SECONDS, Client, as_document
 from dwctl.tables import Column, Line, when
 from dwctl.top import cells
@@ -59,7 +59,7 @@ class Past:
     courses: metrics_pb2.QueryMetricsReply
     events: Sequence[events_pb2.Event]
 
-    def figures(self, by: str) -> dict[str, dict[str, float]]:
+    def totals_by(self, by: str) -> dict[str, dict[str, float]]:
         """Returns the period's aggregated metrics, grouped by the label `by` ("node" or "operation").
 
         If `by` is empty, the cluster's totals are returned under the key "".
@@ -78,9 +78,9 @@ class Past:
     def document(self) -> dict[str, Any]:
         return {
             "seconds": self.seconds,
-            "total": self.figures("").get("", {}),
-            "nodes": [{"node": name} | figures for name, figures in self.figures("node").items()],
-            "operations": [{"operation": name} | figures for name, figures in self.figures("operation").items()],
+            "total": self.totals_by("").get("", {}),
+            "nodes": [{"node": name} | figures for name, figures in self.totals_by("node").items()],
+            "operations": [{"operation": name} | figures for name, figures in self.totals_by("operation").items()],
             "events": [as_document(event) for event in self.events],
             "unreachable": list(self.whole.unreachable),
         }
@@ -98,7 +98,7 @@ def fetch_history(client: Client, seconds: int, width: int) -> Past:
         request = client.metrics_pb.QueryMetricsRequest(queries=queries, **span)
         return client.ask(client.metrics.QueryMetrics, request, seconds=STATUS_SECONDS)
 
-    step = step_for(seconds, max(NODE_CELLS, width - LABEL_CHARS - 1))
+    step = choose_step_seconds(seconds, max(NODE_CELLS, width - LABEL_CHARS - 1))
     whole = run_queries(_TOTAL_QUERIES, seconds)
     courses = run_queries(_SERIES_QUERIES, 0, seconds=max(0, seconds - step), step_seconds=step)
     since = max(1, whole.end_unix_ms - seconds * 1000)
@@ -114,7 +114,7 @@ def title(past: Past) -> str:
 
 def head(past: Past, width: int) -> Iterator[Line]:
     yield [(f" {title(past)}", "bold")]
-    total = past.figures("").get("", {})
+    total = past.totals_by("").get("", {})
     for label, name, render, unit, style in _HEAD:
         cell = render(total.get(name, None if name == "p99" else 0.0))
         drawn = _draw_peaks(past.timeline(name), width - LABEL_CHARS - 1)
@@ -123,7 +123,7 @@ def head(past: Past, width: int) -> Iterator[Line]:
 
 def panels(past: Past) -> tuple[Panel, ...]:
     nodes = []
-    for name, stats in sorted(past.figures("node").items(), key=lambda item: natural_sort_key(item[0])):
+    for name, stats in sorted(past.totals_by("node").items(), key=lambda item: natural_sort_key(item[0])):
         row = (
             *(
                 Cell(name, "bold"),
@@ -137,7 +137,7 @@ def panels(past: Past) -> tuple[Panel, ...]:
         nodes.append(Row(key=name, cells=row))
     operations = (
         Row(key=name, cells=(Cell(name, "bold"), *_render_gateway(stats)))
-        for name, stats in past.figures("operation").items()
+        for name, stats in past.totals_by("operation").items()
     )
     events = (event_row(number, event) for number, event in enumerate(past.events))
     return (

@@ -18,7 +18,7 @@ from contextlib import ExitStack, suppress
 from typing import Self
 
 from dwctl.tables import Line
-from dwd.base.terminal import has_colours, styled
+from dwd.base.terminal import apply_style, has_colours
 
 ENTER = "\x1b[?1049h\x1b[?25l\x1b[?7l"
 """The alternate screen, no cursor, no wrapping."""
@@ -95,7 +95,7 @@ class Screen:
     def _apply_styles(self, line: Line) -> str:
         if not self._colours:
             line = [(text, " ".join(word for word in style.split() if word in NO_COLOURS)) for text, style in line]
-        return "".join(styled(*piece) for piece in line)
+        return "".join(apply_style(*piece) for piece in line)
 
     def _enter_full_screen(self) -> None:
         tty.setcbreak(self._keyboard, termios.TCSANOW)

@@ -41,14 +41,14 @@ class View:
     """How many lines of the row details or the help have been scrolled off the top of the screen."""
     done: bool = False
 
-    def sorting(self, panel: Panel) -> tuple[int, bool]:
+    def sort_order(self, panel: Panel) -> tuple[int, bool]:
         """Returns the sort column and whether the order is descending. By default, numbers descend and text ascends."""
         column, flipped = self.order.get(panel.name, (panel.order, False))
         return column, panel.columns[column].is_number != flipped
 
     def rows(self, panel: Panel) -> list[Row]:
         """Returns the rows that pass the filter, in order."""
-        column, descending = self.sorting(panel)
+        column, descending = self.sort_order(panel)
         wanted = self.wanted.casefold()
         matches = (row for row in panel.rows if not wanted or any(wanted in cell.text.casefold() for cell in row.cells))
         return sorted(matches, key=lambda row: row.cells[column].order, reverse=descending)
@@ -57,7 +57,7 @@ class View:
         key = self.cursor.get(panel.name)
         return next((number for number, row in enumerate(rows) if row.key == key), 0)
 
-    def press(self, key: str, panels: Sequence[Panel]) -> None:
+    def handle_key(self, key: str, panels: Sequence[Panel]) -> None:
         if self.typing:
             self._edit_filter(key)
         elif key == "q":

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from dwctl import live_view
 from dwctl.invocation import current
-from dwctl.releases import is_before
+from dwctl.releases import is_older_release
 from dwctl.session import STATUS_SECONDS, Client, admin, cluster_status
 from dwd.base.errors import DwError, OutcomeUnknown, VersionRefused
 from dwd.base.units import first_few, natural_sort_key
@@ -38,11 +38,11 @@ def upgrade_client(context: str | None) -> Iterator[Client]:
 def _connect_to_capable_node(first: Client) -> Iterator[Client]:
     from dwctl.client import connect
 
-    if first.cluster is None or not is_before(first.version, KNOWN_SINCE):
+    if first.cluster is None or not is_older_release(first.version, KNOWN_SINCE):
         yield first
         return
     nodes = cluster_status(first).nodes
-    addresses = [node.grpc for node in nodes if node.version and not is_before(node.version, KNOWN_SINCE)]
+    addresses = [node.grpc for node in nodes if node.version and not is_older_release(node.version, KNOWN_SINCE)]
     if not addresses:
         silent = [node.name for node in nodes if not node.version]
         raise VersionRefused(
@@ -57,7 +57,7 @@ def _connect_to_capable_node(first: Client) -> Iterator[Client]:
         yield client
 
 
-def upgrade_status(first: Client, number: int = 0) -> upgrades_pb2.UpgradeStatus:
+def fetch_upgrade_status(first: Client, number: int = 0) -> upgrades_pb2.UpgradeStatus:
     """Returns the status. If no node has the upgrade API, derives it from the nodes and the jobs."""
     try:
         with _connect_to_capable_node(first) as client:
@@ -94,7 +94,7 @@ def wait_for_rollback(context: str | None, nodes: Collection[str], left: str) ->
     A rollback job to 1.0 cannot confirm this, because its last node switches only after ending the job.
     """
     deadline, late = current().deadline(RETURN_SECONDS), list(nodes)
-    for status in live_view.follow(lambda: admin(context), cluster_status, patient=True):
+    for status in live_view.poll_cluster(lambda: admin(context), cluster_status, patient=True):
         if not isinstance(status, DwError):
             late = [node.name for node in status.nodes if node.name in nodes and node.version in {"", left}]
         if not late:

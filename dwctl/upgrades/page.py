@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
-from dwctl.tables import Column, Table, for_terminal, table, when
-from dwctl.views.job_display import Seen, line
+from dwctl.tables import Column, Table, table, to_rich_text, when
+from dwctl.views.job_display import Seen, format_job_line
 from dwd.base.units import format_duration
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ def status_lines(found: upgrades_pb2.UpgradeStatus) -> Iterator[str]:
         "reason": "" if info.reason in found.summary else info.reason,
         "canary": info.soaked or info.canary,
         "waived": ", ".join(info.waived),
-        "job": line(Seen(job=found.job)) if found.HasField("job") else "",
+        "job": format_job_line(Seen(job=found.job)) if found.HasField("job") else "",
         "finalized at": found.finalized,
         "rollback": found.way_back,
         "next": found.next,
@@ -83,7 +83,7 @@ def render_status(found: upgrades_pb2.UpgradeStatus, width: int) -> RenderableTy
 
     summary, *others = status_lines(found)
     head = Text(summary, style="bold yellow" if found.needs_operator else "bold")
-    return Group(head, *map(Text, others), Text(), for_terminal(nodes_table(found), width))
+    return Group(head, *map(Text, others), Text(), to_rich_text(nodes_table(found), width))
 
 
 def history_table(upgrades: Iterable[upgrades_pb2.UpgradeInfo]) -> Table:

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from dwctl.jobs import More
-from dwctl.upgrades.discovery import upgrade_status, wait_for_rollback
+from dwctl.upgrades.discovery import fetch_upgrade_status, wait_for_rollback
 from dwd.base.errors import DwError
 
 if TYPE_CHECKING:
@@ -17,7 +17,7 @@ ROLL, ROLLBACK = "upgrade.roll", "upgrade.rollback"
 
 
 @contextmanager
-def awaiting_rollback(context: str | None, client: AdminClient, target: str = "") -> Iterator[More]:
+def wait_after_rollback(context: str | None, client: AdminClient, target: str = "") -> Iterator[More]:
     """Wraps an upgrade or rollback job, so that the command waits until rolled-back nodes are running again.
 
     `target` is the upgrade's target release, and defaults to that of the newest upgrade. Only nodes that are up on
@@ -26,7 +26,7 @@ def awaiting_rollback(context: str | None, client: AdminClient, target: str = ""
     Yields a callback that does the waiting, to pass as `more` for a rollback job. If an upgrade fails and rolls back,
     this context manager waits before it re-raises the error.
     """
-    before = upgrade_status(client)
+    before = fetch_upgrade_status(client)
 
     def wait_for_nodes(_job: str) -> Mapping[str, object]:
         wait_for_rollback(

@@ -15,7 +15,7 @@ _STATE = Column(name="state", is_state=True)
 _FIGURES = tuple(Column(name=name, is_number=True) for name in ("lag", "operations", "bytes", "dead letters"))
 
 
-def links(found: geo_pb2.GeoStatusReply) -> Table:
+def links_table(found: geo_pb2.GeoStatusReply) -> Table:
     """Builds a table with a row for each region that the local region replicates to."""
     rows = (
         (f"{found.region} -> {link.region}", link.state, *_format_lag(link.lag), link.why or "-")
@@ -24,7 +24,7 @@ def links(found: geo_pb2.GeoStatusReply) -> Table:
     return table("replication links", ("link", _STATE, *_FIGURES, "why"), rows)
 
 
-def backlogs(found: geo_pb2.GeoLagReply) -> Table:
+def backlogs_table(found: geo_pb2.GeoLagReply) -> Table:
     """Returns a row for each backlog."""
     rows = (
         (
@@ -38,7 +38,7 @@ def backlogs(found: geo_pb2.GeoLagReply) -> Table:
     return table("lag: all local writes have been replicated", ("bucket", "to", "shard", *_FIGURES), rows)
 
 
-def changes(title: str, found: Iterable[geo_pb2.GeoChange]) -> Table:
+def changes_table(title: str, found: Iterable[geo_pb2.GeoChange]) -> Table:
     """Builds a table of replicated changes, with a row for each object version and destination region."""
     details = (Column(name="version", rank=2), Column(name="kind", rank=1), Column(name="age", is_number=True, rank=3))
     rows = (
@@ -52,7 +52,7 @@ def changes(title: str, found: Iterable[geo_pb2.GeoChange]) -> Table:
     return table(title, ("bucket", "key", *details, "to", _STATE, "why"), rows)
 
 
-def comparisons(found: Iterable[geo_pb2.BucketComparison]) -> Table:
+def comparisons_table(found: Iterable[geo_pb2.BucketComparison]) -> Table:
     """Returns a row for each bucket and region."""
     roots = (Column(name="root here", is_id=True), Column(name="root there", is_id=True))
     columns = ("bucket", "region", _STATE, Column(name="versions", is_number=True, rank=1), *roots, "differences")
@@ -76,7 +76,7 @@ def comparison_state(one: geo_pb2.BucketComparison) -> str:
     return "unknown" if one.trouble else "under way"
 
 
-def limits(found: geo_pb2.BandwidthReply) -> Table:
+def bandwidth_table(found: geo_pb2.BandwidthReply) -> Table:
     """Builds a table of the bandwidth limit for each destination region."""
     rows = (
         (

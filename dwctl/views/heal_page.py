@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from dwctl.tables import Column, Table, for_terminal, table, when
+from dwctl.tables import Column, Table, table, to_rich_text, when
 from dwd.base.redundancy import describe_single_copies
 from dwd.base.units import counted, format_bytes, format_duration, natural_sort_key
 
@@ -40,7 +40,7 @@ def title(found: heal_pb2.HealStatusReply) -> str:
     return f"{counted(found.degraded, 'block')} degraded, {format_bytes(found.todo_bytes)} to write, {rate}{left}"
 
 
-def lines(found: heal_pb2.HealStatusReply, now_ms: int) -> Iterator[str]:
+def summary_lines(found: heal_pb2.HealStatusReply, now_ms: int) -> Iterator[str]:
     """Yields the lines below the title: blocks one failure from unreadable, repair totals and delayed work."""
     if not found.HasField("exposed"):
         yield f"exposed: unknown (objective: {found.objective_minutes} min)"
@@ -62,7 +62,7 @@ def lines(found: heal_pb2.HealStatusReply, now_ms: int) -> Iterator[str]:
         yield "rebalancing is paused to protect an error budget: see `dwctl slo status`"
 
 
-def classes(found: heal_pb2.HealStatusReply) -> Table:
+def urgency_table(found: heal_pb2.HealStatusReply) -> Table:
     columns = (
         Column(name="urgency"),
         Column(name="blocks", is_number=True),
@@ -203,8 +203,8 @@ def render_heal_page(
     if most_bytes:
         parts.append(Text(bar(most_bytes - found.todo_bytes, most_bytes), style="cyan"))
     parts += [Text(f"  - {alarm}", style="red") for alarm in found.alarms]
-    parts += [Text(line) for line in lines(found, now_ms)]
-    shown = [classes(found), nodes(found), devices(found)]
+    parts += [Text(line) for line in summary_lines(found, now_ms)]
+    shown = [urgency_table(found), nodes(found), devices(found)]
     if found.parked:
         shown.append(deferred_repairs_table(found))
     used = len(parts)
@@ -215,7 +215,7 @@ def render_heal_page(
             )
             used += 1
             continue
-        parts += [Text(""), for_terminal(section, width)]
+        parts += [Text(""), to_rich_text(section, width)]
         used += len(section.rows) + 3
     return Group(*parts)
 

@@ -59,7 +59,7 @@ class Lines:
         tenth = str(job.done * 10 // job.total) if job.total else ""
         status = (job.state, job.step_name, seen.trouble, tenth)
         if not job.over and (status != self._last or job.blocker not in {"", self._blocker}):
-            self._sink.note(line(seen))
+            self._sink.note(format_job_line(seen))
         self._last, self._blocker = status, job.blocker
 
 
@@ -94,26 +94,26 @@ class Bar:
             self._task,
             completed=total if job.state == "done" else done,
             total=total,
-            step=f"{job.job}  {step_of(job)}",
-            counts=counts_of(job) + rate,
+            step=f"{job.job}  {format_job_step(job)}",
+            counts=format_job_counts(job) + rate,
             blocker=describe_blocker(seen),
         )
 
 
-def line(seen: Seen) -> str:
+def format_job_line(seen: Seen) -> str:
     """Renders the job in one line."""
-    parts = [seen.job.job, step_of(seen.job), counts_of(seen.job), describe_blocker(seen)]
+    parts = [seen.job.job, format_job_step(seen.job), format_job_counts(seen.job), describe_blocker(seen)]
     return "  ".join(part for part in parts if part)
 
 
-def step_of(job: jobs_pb2.JobInfo) -> str:
+def format_job_step(job: jobs_pb2.JobInfo) -> str:
     if job.state in {"queued", "paused"} or job.over:
         return job.state
     number = min(job.step + 1, len(job.steps))
     return step_title(job.step_name) + (f" ({number}/{len(job.steps)})" if len(job.steps) > 1 else "")
 
 
-def counts_of(job: jobs_pb2.JobInfo) -> str:
+def format_job_counts(job: jobs_pb2.JobInfo) -> str:
     if not job.total:
         return ""
     done = format_bytes(job.done) if job.unit == BYTES else f"{job.done:,}"

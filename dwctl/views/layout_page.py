@@ -75,7 +75,7 @@ def epochs(view: layout_pb2.LayoutView) -> Table:
     return table("layouts", columns, rows)
 
 
-def plan_head(plan: layout_pb2.LayoutPlan) -> Iterator[str]:
+def format_plan_summary(plan: layout_pb2.LayoutPlan) -> Iterator[str]:
     if not plan.changes:
         yield f"layout {plan.from_epoch} matches the current members: nothing to change"
         return
@@ -88,7 +88,7 @@ def plan_head(plan: layout_pb2.LayoutPlan) -> Iterator[str]:
     )
 
 
-def plan_tail(plan: layout_pb2.LayoutPlan) -> Iterator[str]:
+def format_plan_notes(plan: layout_pb2.LayoutPlan) -> Iterator[str]:
     for text in plan.warnings:
         yield f"note: {text}"
     for text in plan.refusals:
@@ -97,7 +97,7 @@ def plan_tail(plan: layout_pb2.LayoutPlan) -> Iterator[str]:
         yield f"staged as {plan.hash[:16]}: `dwctl layout apply --plan {plan.hash[:16]}`"
 
 
-def movements(plan: layout_pb2.LayoutPlan) -> Table:
+def movements_table(plan: layout_pb2.LayoutPlan) -> Table:
     columns = (
         "node",
         Column(name="device", is_id=True),

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from dwctl.tables import Column, Table, for_terminal, table
+from dwctl.tables import Column, Table, table, to_rich_text
 from dwd.base.units import counted, format_bytes, natural_sort_key
 
 if TYPE_CHECKING:
@@ -48,9 +48,9 @@ def epoch_name(epoch: int) -> str:
     return f"{epoch >> 32}.{epoch & 0xFFFFFFFF:08x}" if epoch else "0"
 
 
-def reasons(found: consensus_pb2.RaftStatusReply) -> list[str]:
+def list_raft_problems(found: consensus_pb2.RaftStatusReply) -> list[str]:
     """Returns the problems. An unreachable node is reported once, not for each of its replicas."""
-    names = names_of(found)
+    names = node_names_by_id(found)
     silent = {n.id for n in found.nodes if n.state != "up"}
     lines = [f"node {n.name or n.id} is {n.state}" for n in found.nodes if n.state != "up"]
     for node in found.nodes:
@@ -91,7 +91,7 @@ def _describe_problem(member: consensus_pb2.RaftMember) -> str:
 
 def tables(found: consensus_pb2.RaftStatusReply) -> list[Table]:
     """Returns the groups, members and transfers with all columns, for piped output."""
-    names = names_of(found)
+    names = node_names_by_id(found)
     sections = [
         _build_group_table(found.groups, names),
         _build_member_table(found.groups, names, with_group=True),
@@ -115,7 +115,7 @@ def _build_node_table(status: consensus_pb2.RaftStatusReply) -> Table:
 
 def members(found: consensus_pb2.RaftStatusReply) -> Table:
     """Returns the members of the given groups."""
-    return _build_member_table(found.groups, names_of(found), with_group=False)
+    return _build_member_table(found.groups, node_names_by_id(found), with_group=False)
 
 
 def render_raft_page(
@@ -125,8 +125,8 @@ def render_raft_page(
     from rich.console import Group
     from rich.text import Text
 
-    names = names_of(found)
-    problems = reasons(found)
+    names = node_names_by_id(found)
+    problems = list_raft_problems(found)
     parts: list[RenderableType] = [Text(title(found), style="bold red" if _has_leaderless_group(found) else "bold")]
     parts += [Text(f"  - {reason}", style="yellow") for reason in problems[:TROUBLED_MAX]]
     if len(problems) > TROUBLED_MAX:
@@ -137,7 +137,7 @@ def render_raft_page(
         blocks = [g for g in found.groups if _is_noteworthy(g)][:TROUBLED_MAX]
         listed = _build_group_table(found.groups, names)
         room = len(listed.rows) if height is None else max(3, height - used - 4 - 6 * len(blocks))
-        parts.append(for_terminal(_truncate(listed, room), width))
+        parts.append(to_rich_text(_truncate(listed, room), width))
         if room < len(listed.rows):
             parts.append(
                 Text(f"and {counted(len(listed.rows) - room, 'more group')}: dwctl raft status GROUP", style="dim")
@@ -156,7 +156,7 @@ def render_raft_page(
     return Group(*parts)
 
 
-def names_of(found: consensus_pb2.RaftStatusReply) -> dict[str, str]:
+def node_names_by_id(found: consensus_pb2.RaftStatusReply) -> dict[str, str]:
     return {node.id: node.name or node.id for node in found.nodes}
 
 
@@ -265,7 +265,7 @@ def _render_group(group: consensus_pb2.RaftGroup, names: Mapping[str, str], widt
     for word in _list_flags(group):
         head.append(f"  {word}", style="yellow")
     parts: list[RenderableType] = [Text(""), head]
-    parts.append(Padding(for_terminal(_build_member_table([group], names, with_group=False), width - 2), (0, 0, 0, 2)))
+    parts.append(Padding(to_rich_text(_build_member_table([group], names, with_group=False), width - 2), (0, 0, 0, 2)))
     parts += [Text(f"  {line}", style="yellow") for line in _render_transfers(group, names)]
     return parts
 

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import heal_pb2
 
 
-def ask_redundancy(client: AdminClient, bucket: str) -> heal_pb2.BucketHoldingReply | None:
+def fetch_redundancy(client: AdminClient, bucket: str) -> heal_pb2.BucketHoldingReply | None:
     """Returns the bucket's redundancy, or None if the daemon is too old to report it."""
     try:
         return client.ask(client.healing.BucketHolding, client.heal_pb.BucketHoldingRequest(bucket=bucket))

@@ -6,9 +6,9 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
-from dwctl.tables import Column, Table, for_terminal, table, when
+from dwctl.tables import Column, Table, table, to_rich_text, when
 from dwd.base.redundancy import describe_single_copies
-from dwd.base.units import counted, format_bytes, format_duration, natural_sort_key, time_left
+from dwd.base.units import counted, format_bytes, format_duration, format_time_left, natural_sort_key
 
 if TYPE_CHECKING:
     from rich.console import Group, RenderableType
@@ -129,14 +129,14 @@ def certificates_line(found: admin_pb2.ClusterStatusReply) -> str:
     if not known or not found.authorities:
         return ""
     first = min(known, key=lambda node: node.certificate.ends_unix_ms)
-    node_left = time_left((first.certificate.ends_unix_ms - found.now_unix_ms) / 1000)
-    authority_left = time_left((found.authorities[0].ends_unix_ms - found.now_unix_ms) / 1000)
+    node_left = format_time_left((first.certificate.ends_unix_ms - found.now_unix_ms) / 1000)
+    authority_left = format_time_left((found.authorities[0].ends_unix_ms - found.now_unix_ms) / 1000)
     text = f"certificates: {node_left} left on {first.name} (next to renew); CA: {authority_left}"
     operators = [operator for operator in found.operators if operator.ends_unix_ms > found.now_unix_ms]
     if not operators:
         return text
     soonest = min(operators, key=lambda operator: operator.ends_unix_ms)
-    return f"{text}; operator {soonest.name}: {time_left((soonest.ends_unix_ms - found.now_unix_ms) / 1000)}"
+    return f"{text}; operator {soonest.name}: {format_time_left((soonest.ends_unix_ms - found.now_unix_ms) / 1000)}"
 
 
 def reasons(found: admin_pb2.ClusterStatusReply) -> list[str]:
@@ -176,7 +176,7 @@ def render_status_page(found: admin_pb2.ClusterStatusReply, *, width: int, heigh
     lines = [Text(title(found), style=colour), *map(Text, head(found))]
     lines += [Text(f"  - {reason}", style="yellow") for reason in reasons(found)]
     sections: list[tuple[Table, list[RenderableType]]] = [
-        (section, [Text(""), for_terminal(section, width)]) for section in tables(found)
+        (section, [Text(""), to_rich_text(section, width)]) for section in tables(found)
     ]
     if len(found.groups) > GROUPS_LISTED_MAX:
         sections[1] = _summarize_groups(found, width)
@@ -206,7 +206,7 @@ def _summarize_groups(status: admin_pb2.ClusterStatusReply, width: int) -> tuple
     more = len(troubled) - len(section.rows)
     text = f"; {more} more with problems: dwctl raft status" if more else ""
     line = Text(f"\n{len(status.groups)} groups: {_count_group_states(status)}{text}")
-    return section, [line, for_terminal(section, width)] if troubled else [line]
+    return section, [line, to_rich_text(section, width)] if troubled else [line]
 
 
 def group_state(group: admin_pb2.GroupInfo) -> str:

@@ -20,11 +20,11 @@ def exponential(doublings: int, first: float, longest: float) -> float:
     return min(first * (1 << min(doublings, DOUBLINGS_MAX)), longest)
 
 
-def doubled(last: N, first: N, longest: N) -> N:
+def double_pause(last: N, first: N, longest: N) -> N:
     """Returns twice the `last` pause, kept between `first` and `longest`. Pass 0 as `last` for the first pause."""
     return min(max(2 * last, first), longest)
 
 
-def jittered(pause: float, rng: Rng) -> float:
+def add_jitter(pause: float, rng: Rng) -> float:
     """Randomly shortens the pause by up to half, so that callers do not retry together. Uses one random number."""
     return pause * rng.uniform(0.5, 1.0)

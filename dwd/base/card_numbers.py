@@ -57,7 +57,7 @@ def is_card_number(digits: str) -> bool:
     return sum(map(int, digits[-1::-2] + digits[-2::-2].translate(_DOUBLED))) % 10 == 0
 
 
-def card_numbers(data: bytes) -> Iterator[tuple[int, int, str]]:
+def find_card_numbers(data: bytes) -> Iterator[tuple[int, int, str]]:
     """Yields start, end and digits of each card number that stands alone in ASCII or UTF-8 text."""
     shape = data.translate(_SHAPES)
     if any(

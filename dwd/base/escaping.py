@@ -81,7 +81,7 @@ def _escape_octal(character: str) -> str:
     return "".join(f"\\{byte:03o}" for byte in character.encode(errors=errors))
 
 
-def accept_any_character(stream: object) -> None:
+def escape_unencodable(stream: object) -> None:
     """Reconfigures a stream to escape what it cannot encode. An ASCII stream that is no terminal becomes UTF-8."""
     if isinstance(stream, io.TextIOWrapper) and (name := codecs.lookup(stream.encoding).name) != "utf-8":
         stream.reconfigure(

@@ -103,6 +103,6 @@ _DESCRIPTIONS = {
 }
 
 
-def partition_in_words(value: str) -> str:
+def describe_partition(value: str) -> str:
     """Describes a kind of partition. An unknown kind, from a newer release, is returned unchanged."""
     return f"{Partition(value).description} ({value})" if value in _DESCRIPTIONS else value

@@ -28,7 +28,7 @@ class HeaderParts(NamedTuple):
     more: dict[str, Any]
 
 
-def join_headers(parts: HeaderParts) -> bytes:
+def encode_header_parts(parts: HeaderParts) -> bytes:
     """Encodes the headers for storage, omitting empty values in `more`."""
     more = {name: value for name, value in parts.more.items() if value}
     form, array = (FORMAT_WITH_MORE, (*parts[:3], more)) if more else (FORMAT, parts[:3])
@@ -45,7 +45,7 @@ def origin_search_bytes(version: str) -> bytes:
     return _encode_json({"origin": [version, 0]})[1:-3]
 
 
-def split_headers(encoded: bytes) -> HeaderParts:
+def decode_header_parts(encoded: bytes) -> HeaderParts:
     """Decodes stored headers. Raises VersionRefused for a newer format, or Corrupt."""
     if not encoded:
         return HeaderParts(CONTENT_TYPE_DEFAULT, {}, {}, {})
@@ -55,10 +55,10 @@ def split_headers(encoded: bytes) -> HeaderParts:
         content_type, system, user, *rest = json.loads(encoded[1:])
         return HeaderParts(content_type, system, user, dict(rest[0]) if rest else {})
     except (ValueError, TypeError) as error:
-        raise damaged_headers() from error
+        raise damaged_headers_error() from error
 
 
-def damaged_headers() -> Corrupt:
+def damaged_headers_error() -> Corrupt:
     """Returns the error for headers that cannot be read."""
     return Corrupt("objects.headers_damaged", "stored object headers cannot be read")
 

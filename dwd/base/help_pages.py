@@ -46,7 +46,7 @@ class Page:
         return [(title, rows) for title, rows in parts.items() if rows]
 
 
-def page_of(name: str, command: Any) -> Page:
+def build_help_page(name: str, command: Any) -> Page:
     """Returns the page of a command whose whole name is like "dwctl bucket create".
 
     A command may give `Page.groups` as the "obj" of its context settings.
@@ -102,12 +102,12 @@ def summary(command: Any) -> str:
     return re.split(r"(?<=[^.]\.) (?=[A-Z`-])", paragraph, maxsplit=1)[0]
 
 
-def choices(parameter: Any) -> list[str]:
+def list_choices(parameter: Any) -> list[str]:
     return [str(getattr(choice, "value", choice)) for choice in parameter.type_descriptor.choices or ()]
 
 
 def _format_argument(parameter: Any) -> str:
-    name = (parameter.metavar or "|".join(choices(parameter)) or parameter.name.upper()).strip("_")
+    name = (parameter.metavar or "|".join(list_choices(parameter)) or parameter.name.upper()).strip("_")
     name = re.sub(r"^\[(.*)\]|\.\.\.$", r"\1", name) + ("..." if parameter.nargs == -1 else "")
     return name if parameter.required else f"[{name}]"
 
@@ -118,7 +118,7 @@ def _format_option(parameter: Any) -> str:
         return names
     descriptor = parameter.type_descriptor
     kind = "PATH" if descriptor.is_path else "N" if descriptor.annotation in {int, float} else "TEXT"
-    return f"{names} {parameter.metavar or '|'.join(choices(parameter)) or kind}"
+    return f"{names} {parameter.metavar or '|'.join(list_choices(parameter)) or kind}"
 
 
 def _format_help(parameter: Any) -> str:

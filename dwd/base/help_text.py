@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from textwrap import wrap
 
 from dwd.base.help_pages import Page, Rows
-from dwd.base.terminal import styled
+from dwd.base.terminal import apply_style
 
 WIDTH_MAX = 160
 """Longer lines of prose are hard to read."""
@@ -21,12 +21,12 @@ def help_text(page: Page, width: int, *, colours: bool = False) -> str:
     width = min(width, WIDTH_MAX)
     bold = "bold" if colours else ""
     usage = "\n".join(_wrap_lines(f"Usage: {page.usage}", width, "", INDENT * 2))
-    parts = [usage.replace("Usage:", styled("Usage:", bold), 1)]
+    parts = [usage.replace("Usage:", apply_style("Usage:", bold), 1)]
     parts += ["\n".join(_wrap_lines(paragraph, width)) for paragraph in page.paragraphs]
-    parts += ["\n".join([styled(f"{title}:", bold), *_render_rows(rows, width)]) for title, rows in page.sections]
+    parts += ["\n".join([apply_style(f"{title}:", bold), *_render_rows(rows, width)]) for title, rows in page.sections]
     if page.examples:
         lines = (" \\\n".join(_wrap_lines(example, width - 2, INDENT, INDENT * 2)) for example in page.examples)
-        parts.append("\n".join([styled("Examples:", bold), *lines]))
+        parts.append("\n".join([apply_style("Examples:", bold), *lines]))
     if page.closing:
         parts.append("\n".join(_wrap_lines(page.closing, width)))
     return "\n\n".join(parts)

@@ -7,7 +7,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 
 from dwd.base.errors import InvalidArgument
-from dwd.base.quantities import exact_seconds
+from dwd.base.quantities import parse_exact_seconds
 from dwd.base.units import DAY_MS, UNIX_MS_MAX, format_instant
 
 BAD_TIME = "units.time"
@@ -51,7 +51,7 @@ def parse_since(text: str, now_unix_ms: int, *, code: str = BAD_TIME) -> int:
     return unix_ms
 
 
-def restore_point(text: str, now_unix_ms: int) -> str:
+def normalize_restore_time(text: str, now_unix_ms: int) -> str:
     """Normalizes a restore time for storage in a job: empty, "latest", or ISO 8601 with a time zone.
 
     Raises InvalidArgument.
@@ -84,11 +84,11 @@ def _parse_unix_ms(text: str, now_unix_ms: int, *, ahead: bool) -> int:
     if word in _DAYS_AHEAD:
         return (now_unix_ms // DAY_MS + _DAYS_AHEAD[word]) * DAY_MS
     if re.fullmatch(r"@\d{1,12}(\.\d{1,9})?", word):
-        return int(exact_seconds(f"{word[1:]}s") * 1000)
+        return int(parse_exact_seconds(f"{word[1:]}s") * 1000)
     if not re.fullmatch(r"\d{9,}", word):  # Python would read some Unix times as a day and an hour
         with suppress(ValueError):
             moment = datetime.fromisoformat(re.sub(r" ?(UTC|GMT)$", "Z", text.upper()))
             return round(1000 * moment.replace(tzinfo=moment.tzinfo or UTC).timestamp())
     if match := _RELATIVE.fullmatch(text):
         ahead, text = match[1] == "+" or bool(match[3]), match[2] or match[4] or match[5]
-    return now_unix_ms + (1 if ahead else -1) * int(exact_seconds(text) * 1000)
+    return now_unix_ms + (1 if ahead else -1) * int(parse_exact_seconds(text) * 1000)

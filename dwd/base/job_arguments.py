@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 
 from dwd.base.choices import match_spelling
-from dwd.base.instants import restore_point
+from dwd.base.instants import normalize_restore_time
 from dwd.base.quantities import convert_to_unit, normalize_duration, normalize_rate
 
 Rewrite = Callable[[str], str]
@@ -94,7 +94,7 @@ def normalize_values(kind: str, arguments: Mapping[str, str], now_unix_ms: int) 
     """
     rewrites = dict(_VALUES.get(kind, {}))
     if kind in {"backup.restore", "drill.run"}:
-        rewrites["at"] = partial(restore_point, now_unix_ms=now_unix_ms)
+        rewrites["at"] = partial(normalize_restore_time, now_unix_ms=now_unix_ms)
     return _apply_rewrites(arguments, rewrites)
 
 

@@ -51,17 +51,17 @@ if not COMMAND_BYTES_MAX < PACKED_BLOCK_BYTES_MAX < MESSAGE_BYTES_MAX:
     raise InvariantViolation("a block and a command must fit one message")
 
 
-def reserve_of(total: int) -> int:
+def disk_reserve_bytes(total: int) -> int:
     """Returns the bytes of the data disk that stay free for the Raft groups and their logs."""
     return min(total // 8, max(256 * MIB, min(total // 100, 4 * GIB)))
 
 
-def ballast_of(total: int) -> int:
+def ballast_bytes(total: int) -> int:
     """Returns the size of the ballast: space that a node occupies on its metadata disk as a reserve.
 
     The node frees the ballast when another program fills the disk.
     """
-    return min(reserve_of(total) // 2, 128 * MIB)
+    return min(disk_reserve_bytes(total) // 2, 128 * MIB)
 
 
 PROCESS_BYTES = 512 * MIB

@@ -68,7 +68,7 @@ def require_ordered(migrations: Sequence[Description]) -> None:
         raise InvariantViolation(f"migrations are out of order or duplicated: {numbers}")
 
 
-def checksum_changed(what: str, where: str) -> VersionRefused:
+def checksum_changed_error(what: str, where: str) -> VersionRefused:
     """Returns the error for a migration whose checksum differs between this binary and `where`."""
     return VersionRefused(
         CHECKSUM_CHANGED,

@@ -88,7 +88,7 @@ def encode_rules(rules: Sequence[Rule]) -> bytes:
     return text.encode() + _EXACT_NAMES if rules else b""
 
 
-def with_legacy_names(kept: bytes) -> bytes:
+def to_legacy_rules(kept: bytes) -> bytes:
     """Returns encoded rules as release 1.1 stores them."""
     return kept.removesuffix(_EXACT_NAMES)
 

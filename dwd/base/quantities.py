@@ -12,7 +12,7 @@ from functools import lru_cache
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.numbers import NUMBER_MAX
-from dwd.base.units import DAY_SECONDS, HOUR_SECONDS, KIB, MINUTE_SECONDS, format_seconds, years_seconds
+from dwd.base.units import DAY_SECONDS, HOUR_SECONDS, KIB, MINUTE_SECONDS, format_seconds, years_to_seconds
 
 DURATION_SECONDS_MAX = 10**9 * DAY_SECONDS
 _CHARACTERS_MAX = 200
@@ -69,18 +69,18 @@ def parse_rate(text: str) -> int:
 @lru_cache(maxsize=256)
 def parse_duration(text: str) -> int:
     """Returns the whole seconds of "90s", "1h30m", "2 weeks" or "P1D". Raises InvalidArgument."""
-    seconds = exact_seconds(text)
+    seconds = parse_exact_seconds(text)
     if seconds.denominator != 1:
         raise _duration_error(f"{text[:40]!r} is not a whole number of seconds")
     return int(seconds)
 
 
-def exact_seconds(text: str) -> Fraction:
+def parse_exact_seconds(text: str) -> Fraction:
     """Like `parse_duration`, but keeps fractions of a second. Whole years include their leap days."""
     parts = _split_duration(text)
     seconds = Fraction(
         sum(
-            years_seconds(int(count)) if unit == _YEAR_SECONDS and count.denominator == 1 else count * unit
+            years_to_seconds(int(count)) if unit == _YEAR_SECONDS and count.denominator == 1 else count * unit
             for unit, count in parts.items()
         )
     )
@@ -103,7 +103,7 @@ def convert_to_unit(text: str, unit: str) -> str:
     if unit not in UNIT_SECONDS:
         return text
     parts, size = _split_duration(text), UNIT_SECONDS[unit]
-    number = parts[size] if parts.keys() == {size} else exact_seconds(text) / size
+    number = parts[size] if parts.keys() == {size} else parse_exact_seconds(text) / size
     return str(number if number.denominator == 1 else float(number))
 
 

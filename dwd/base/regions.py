@@ -144,13 +144,13 @@ class Federation:
     own: Region
     charter: FederationConfig
 
-    def others(self) -> tuple[Region, ...]:
+    def other_regions(self) -> tuple[Region, ...]:
         """Returns the other members."""
         return tuple(region for region in self.charter.members() if region.number != self.own.number)
 
     def peers(self) -> tuple[Region, ...]:
         """Returns the other members that store objects."""
-        return tuple(region for region in self.others() if not region.witness)
+        return tuple(region for region in self.other_regions() if not region.witness)
 
     def find_unassessed_failover(self) -> Failover | None:
         """Returns the failover that fenced this region, if its unreplicated changes have not been counted yet."""
@@ -180,7 +180,7 @@ class Federation:
         return f"region {self.own.name} is {state} and does not accept writes{instead}"
 
 
-def region_closed(why: str) -> Unavailable:
+def region_closed_error(why: str) -> Unavailable:
     """Returns the error for a rejected write. `why` comes from `Federation.why_closed`."""
     return Unavailable(REGION_CLOSED, why, hint="`dwctl region health` shows which regions take writes")
 

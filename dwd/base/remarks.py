@@ -39,10 +39,10 @@ def sanitize_remark(
     if len(text) > most or not text.isprintable():
         message = f"{what} must be one line of at most {most} characters"
         raise InvalidArgument(code, message, hint="refer to a ticket, and put the details there")
-    return without_secrets(text)[:most]
+    return mask_secrets(text)[:most]
 
 
-def without_secrets(text: str) -> str:
+def mask_secrets(text: str) -> str:
     """Masks card numbers, secrets of a known format, values labeled as passwords, and long words that look random.
 
     Hazard: a secret that looks like ordinary words or like an id passes.

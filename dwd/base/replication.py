@@ -99,20 +99,20 @@ class Replication:
     moved_unix_ms: int = 0
     """When the bucket's regions or rules were last set."""
 
-    def holds(self, region: Region) -> bool:
+    def is_stored_in(self, region: Region) -> bool:
         """Returns whether the region is to hold some or all of the bucket's objects."""
         return not region.witness and (not self.regions or region.name in self.regions)
 
-    def holds_all(self, region: Region) -> bool:
+    def is_full_replica(self, region: Region) -> bool:
         """Returns whether the region is to hold every object."""
-        return self.holds(region) and not self.is_filtered(region)
+        return self.is_stored_in(region) and not self.is_filtered(region)
 
     def is_filtered(self, region: Region) -> bool:
         """Returns whether the rules exclude some objects from replication to the region."""
         narrow = [not rule.enabled or rule.prefix or rule.tags for rule in self.rules if rule.region == region.name]
         return bool(narrow) and all(narrow)
 
-    def filters(self, region: Region) -> str:
+    def encode_filters(self, region: Region) -> str:
         """Encodes the filters that select the region's objects as JSON: [[prefix, [[tag, value], ...]], ...].
 
         Returns "" if the region gets every object.
@@ -126,7 +126,7 @@ class Replication:
     def seeding_name(self, region: Region, identity: int) -> str:
         """Returns the name of the initial copy that brings the bucket to the region, or "" if none is needed."""
         joined = region.joined_unix_ms if stamp_ms(Stamp(identity)) < region.joined_unix_ms else 0
-        if not (joined or self.added) or not identity or not self.holds_all(region):
+        if not (joined or self.added) or not identity or not self.is_full_replica(region):
             return ""
         return str(dict(self.added).get(region.name, joined) or "")
 
@@ -136,7 +136,7 @@ class Replication:
             region
             for region in federation.peers()
             if region.state is not RegionState.FENCED
-            and (self.holds_all(region) or (seeding and region.name in self.sources))
+            and (self.is_full_replica(region) or (seeding and region.name in self.sources))
         )
 
     def as_successor_of(self, before: Replication, federation: Federation, now_unix_ms: int) -> Replication:
@@ -146,10 +146,12 @@ class Replication:
         """
         members = federation.charter.members()
         added = {
-            region.name: now_unix_ms for region in members if self.holds_all(region) and not before.holds_all(region)
+            region.name: now_unix_ms
+            for region in members
+            if self.is_full_replica(region) and not before.is_full_replica(region)
         }
-        after, holders = replace(self, moved_unix_ms=now_unix_ms), list(filter(before.holds_all, members))
-        if not added and all(map(self.holds_all, holders)):
+        after, holders = replace(self, moved_unix_ms=now_unix_ms), list(filter(before.is_full_replica, members))
+        if not added and all(map(self.is_full_replica, holders)):
             return after if self.sources else self
         earlier = () if added and any(map(after.is_established, holders)) else before.sources
         sources = tuple(sorted({*earlier, *(region.name for region in holders)}))
@@ -164,11 +166,11 @@ class Replication:
 
     def is_settled_replica(self, region: Region) -> bool:
         """Returns whether the region has been a full replica long enough that it should have all old versions."""
-        return self.holds_all(region) and (region.name not in dict(self.added) or self.is_established(region))
+        return self.is_full_replica(region) and (region.name not in dict(self.added) or self.is_established(region))
 
     def peers(self, federation: Federation) -> tuple[Region, ...]:
         """Returns the other regions to which the local region replicates the bucket's writes."""
-        return tuple(region for region in federation.peers() if self.holds(region))
+        return tuple(region for region in federation.peers() if self.is_stored_in(region))
 
 
 def parse_consistency(text: str) -> Consistency:

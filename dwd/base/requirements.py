@@ -27,7 +27,7 @@ _BOUND = re.compile(r"(>=|<)([\d.]+)")
 _COMPARISONS = {">=": ge, "<": lt}
 
 
-def refuse_unsupported() -> None:
+def exit_if_unsupported() -> None:
     """Exits if the interpreter or a dependency is unsupported.
 
     Prints every reason first, in the format of `dwd.base.exits.report`.

@@ -19,7 +19,7 @@ IDENTIFIER_CHARACTERS_MAX = 255
 _UNSAFE = re.compile("[\x00-\x1f\x7f\ud800-\udfff]")
 
 
-def identifier(name: str) -> str:
+def quote_identifier(name: str) -> str:
     """Returns the name of a table, a column or a schema between double quotes.
 
     Raises InvalidArgument if the name is empty, is too long, or holds a control character.

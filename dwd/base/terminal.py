@@ -17,7 +17,7 @@ _CODES = {"bold": "1", "dim": "2", "reverse": "7"}
 _CODES |= {"red": "31", "green": "32", "yellow": "33", "magenta": "35", "cyan": "36"}
 
 
-def width_of(stream: TextIO) -> int:
+def terminal_width(stream: TextIO) -> int:
     """Returns the terminal's current width, so that output adapts to resizing. $COLUMNS overrides it."""
     override = os.environ.get("COLUMNS", "")
     if override.isdecimal():
@@ -30,7 +30,7 @@ def has_colours(stream: TextIO) -> bool:
     return stream.isatty() and not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"
 
 
-def styled(text: str, style: str) -> str:
+def apply_style(text: str, style: str) -> str:
     """Wraps the text in the ANSI codes for a style such as "bold green"."""
     if not style or not text:
         return text

@@ -9,7 +9,7 @@ SAMPLES_MIN = 24
 """A full day of hourly samples, so that busy hours alone do not create a trend."""
 
 
-def fall_per_second(values: Sequence[float | None], step_seconds: int) -> float | None:
+def decline_per_second(values: Sequence[float | None], step_seconds: int) -> float | None:
     """Returns the rate of decline (negative for growth), or None if there are too few samples."""
     known = {point * step_seconds: value for point, value in enumerate(values) if value is not None}
     if len(known) < SAMPLES_MIN:

@@ -37,7 +37,7 @@ def format_bytes(count: int) -> str:
 
 def format_period(seconds: int) -> str:
     """Formats a duration exactly, in years if possible, in a form that `parse_duration` accepts."""
-    if (years := seconds // (365 * DAY_SECONDS)) and years_seconds(years) == seconds:
+    if (years := seconds // (365 * DAY_SECONDS)) and years_to_seconds(years) == seconds:
         return f"{years}y"
     return format_seconds(seconds)
 
@@ -49,7 +49,7 @@ def format_seconds(seconds: int) -> str:
     return next(f"{seconds // size}{unit}" for unit, size in reversed(_SECONDS.items()) if seconds % size == 0)
 
 
-def years_seconds(count: int) -> int:
+def years_to_seconds(count: int) -> int:
     """Returns enough seconds to cover `count` calendar years, wherever the leap days fall."""
     return (365 * count + (count + 3) // 4) * DAY_SECONDS
 
@@ -67,13 +67,13 @@ def format_duration(seconds: float) -> str:
     return f"{hours} h" + (f" {minutes} min" if minutes else "")
 
 
-def percent_down(share: float, digits: int) -> float:
+def floor_percent(share: float, digits: int) -> float:
     """Returns a share in percent, rounded down. So 100 means all, and a target is never met by rounding."""
     scale = 10.0**digits
     return math.floor(round(share * 100 * scale, 6)) / scale
 
 
-def time_left(seconds: float) -> str:
+def format_time_left(seconds: float) -> str:
     """Renders the time left as people read it: "62 days", "3 h 5 min", "expired"."""
     if seconds <= 0:
         return "expired"

@@ -45,7 +45,7 @@ def is_hidden_version(name: int) -> bool:
     return name >= DISPLACED
 
 
-def draft_name(dot: int) -> int:
+def draft_version_id(dot: int) -> int:
     """Returns the version ID of a draft, which is a write that awaits the regions' vote.
 
     `dot` is the write's timestamp and region number.

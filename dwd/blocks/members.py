@@ -35,10 +35,10 @@ async def read_member(
         return views
     # Only a read of the whole block finds out which fragment is wrong, goes around it and reports it.
     views = await store.read(block, owner=owner, offset=0, length=block.length, deadline=deadline)
-    return [cut_member(b"".join(views), member)]
+    return [extract_member(b"".join(views), member)]
 
 
-def cut_member(bundle: bytes, member: BundleMember) -> memoryview:
+def extract_member(bundle: bytes, member: BundleMember) -> memoryview:
     """Returns the verified bytes of a member. Raises Corrupt."""
     view = memoryview(bundle)[member.start : member.start + member.length]
     if crc32c(view) != member.crc32c:

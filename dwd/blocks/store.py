@@ -343,7 +343,7 @@ class ErasureBlockStore:
         stamp = stamp_of(self._clock.unix_ms())
         return BlockId(stamp.to_bytes(_STAMP_BYTES) + self._rng.token_bytes(BLOCK_ID_BYTES - _STAMP_BYTES))
 
-    def repair_reader(self, purpose: Purpose) -> BlockReader:
+    def create_repair_reader(self, purpose: Purpose) -> BlockReader:
         """Returns a reader for repair. It never hedges, because devices throttle repair in favor of clients."""
         return BlockReader(
             topology=self._topology,
@@ -361,7 +361,7 @@ class ErasureBlockStore:
         self._unregister_metrics()
 
 
-def memory_of(scheme: Profile, length: int) -> int:
+def estimate_block_memory(scheme: Profile, length: int) -> int:
     """Returns the bytes of memory needed to hold a block of this length together with its fragments.
 
     All replicas share one extra buffer. A remote tier also needs one extra buffer, for the encrypted block.

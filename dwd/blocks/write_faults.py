@@ -60,7 +60,7 @@ class WriteFaults:
             return None
         return record.fault
 
-    def forget(self, device: DeviceId) -> None:
+    def clear_fault(self, device: DeviceId) -> None:
         """Clears the fault after a successful write."""
         self._noted.pop(device, None)
 

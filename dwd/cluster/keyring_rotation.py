@@ -20,7 +20,7 @@ class Rotation:
     unix_ms: int
 
 
-async def note_rotation(job: RunningJob, clock: Clock) -> None:
+async def record_keyring_rotation(job: RunningJob, clock: Clock) -> None:
     """Records the time of the rotation. Does nothing if the control group does not support records yet."""
     try:
         await job.control(SetRecord(path=f"{_KIND}/last", body=to_json(Rotation(unix_ms=clock.unix_ms()))))

@@ -31,10 +31,12 @@ async def change(
         raise Unavailable("meta.no_shards", "this node has not loaded the shard map yet")
     changed = await steps.control(command, deadline=deadline)
     if tell:  # only this is repeated after a split: a conditional command would meet its own change
-        await tell_shards(steps, name, UnsealBucket(bucket=name, bucket_epoch=changed.bucket_epoch), deadline=deadline)
+        await send_to_shards(
+            steps, name, UnsealBucket(bucket=name, bucket_epoch=changed.bucket_epoch), deadline=deadline
+        )
 
 
-async def tell_shards(steps: FollowingSteps, bucket: str, command: ShardCommand, *, deadline: float) -> None:
+async def send_to_shards(steps: FollowingSteps, bucket: str, command: ShardCommand, *, deadline: float) -> None:
     """Sends an idempotent command to every shard of the bucket, also while shards split and merge."""
 
     async def send() -> None:

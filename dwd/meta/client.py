@@ -39,7 +39,7 @@ from dwd.meta.core.shard.queries import (
     UploadsAnswer,
     VersionsAnswer,
 )
-from dwd.meta.core.shard.ranges import successor
+from dwd.meta.core.shard.ranges import prefix_end
 from dwd.meta.core.shard.rows import PlacedBlock, ShardCounts
 from dwd.meta.disk.shortages import DiskShortages
 from dwd.meta.fence_scope import current_fence
@@ -291,7 +291,7 @@ class MetaClient:
         row, stored = self._view.bucket(bucket), self._view.document(bucket, NOTIFICATION)
         owner, rules = (row.owner, stored.document) if row and stored else ("", b"")
         command = SetSubscription(bucket=bucket, revision=revision, owner=owner, rules=rules)
-        await bucket_settings.tell_shards(self, bucket, command, deadline=deadline)
+        await bucket_settings.send_to_shards(self, bucket, command, deadline=deadline)
 
     def leads(self, group: GroupId) -> bool:
         """Returns whether this node's replica leads the group now."""
@@ -333,7 +333,7 @@ class MetaClient:
         self._counts[group] = (position, counts)
         return counts
 
-    async def last_counts(self, group: GroupId) -> ShardCounts:
+    async def read_local_counts(self, group: GroupId) -> ShardCounts:
         """Returns a shard's counts from the local replica, however stale. Raises Unavailable if there is none."""
         return await self._databases.readers(group).answer(GetCounts(), index_min=ZERO_INDEX)
 
@@ -366,7 +366,7 @@ class MetaClient:
     def _shards_for_prefix(self, bucket: str, prefix: str, after: str) -> Iterator[GroupId]:
         """Yields the shards that may hold keys with the prefix, in key order, starting with the one for `after`."""
         first = shard_key(bucket, max(prefix, after) if after.startswith(prefix) else prefix)
-        end = successor(shard_key(bucket, prefix))
+        end = prefix_end(shard_key(bucket, prefix))
         ranges = self._view.shard_ranges()
         for index, key_range in enumerate(ranges):
             next_start = ranges[index + 1].start if index + 1 < len(ranges) else None

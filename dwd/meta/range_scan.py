@@ -32,7 +32,7 @@ async def _read_page(meta: MetaClient, query: ScanObjects, deadline: float) -> t
     ranges = meta.view.shard_ranges()
     next_index = bisect_right(ranges, shard_key(query.bucket, "") + query.first, key=attrgetter("start"))
     shard = Bounds(ranges[next_index - 1].start, ranges[next_index].start if next_index < len(ranges) else LAST)
-    end = min(query.end, shard.keys_of(query.bucket)[1])
+    end = min(query.end, shard.bucket_key_range(query.bucket)[1])
     page = await meta.read_group(ranges[next_index - 1].group, replace(query, end=end), deadline=deadline)
     if not page.more:
         return page, replace(query, first=end, below=0) if end < query.end else None

@@ -144,7 +144,7 @@ class Records(Generic[V]):
                 await details.trim(0, prefix=f"{name}/", fence=fence)
             await self.remove(name, fence=fence)
 
-    def secret(self, kept: Kept[V]) -> bytes:
+    def decrypt_secret(self, kept: Kept[V]) -> bytes:
         """Decrypts the record's secret, which is empty if it has none. Raises Corrupt or VersionRefused."""
         return kept.sealed and self._require_keyring().open(kept.sealed, context=(self._folder + kept.name).encode())
 

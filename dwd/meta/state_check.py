@@ -94,7 +94,7 @@ class StateChecker:
             _log.warning("replica may have diverged", group=group, suspect=hex_id(replica), reason=reason[:200])
             self._suspicions.add(group)
 
-    def take_suspicion(self, group: GroupId) -> bool:
+    def pop_suspicion(self, group: GroupId) -> bool:
         """Returns whether a replica of the group was reported as possibly diverged, and clears that report."""
         suspected = group in self._suspicions
         self._suspicions.discard(group)

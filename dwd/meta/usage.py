@@ -16,7 +16,7 @@ LOOKED_UP_MAX = 1_000
 """With more buckets than this, querying every shard is faster than looking up each bucket's shards."""
 
 
-async def buckets_of(meta: MetaClient, user: str) -> list[str]:
+async def list_user_buckets(meta: MetaClient, user: str) -> list[str]:
     """Returns the sorted names of a user's buckets. Yields to the event loop after each page."""
     names: list[str] = []
     for page in meta.view.bucket_pages(user):
@@ -25,7 +25,7 @@ async def buckets_of(meta: MetaClient, user: str) -> list[str]:
     return names
 
 
-async def usage(meta: MetaClient, buckets: Collection[str], *, deadline: float) -> AsyncIterator[Usage]:
+async def iter_bucket_usage(meta: MetaClient, buckets: Collection[str], *, deadline: float) -> AsyncIterator[Usage]:
     """Yields the usage of each bucket in each shard. Raises Unavailable or DeadlineExceeded."""
     for group, names in group_buckets_by_shard(meta, buckets).items():
         for bucket_usage in await usage_in(meta, group, names, deadline=deadline):

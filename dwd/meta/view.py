@@ -139,7 +139,10 @@ class ControlView:
         """Returns the federation that this region belongs to, or None. It is cached until its config changes."""
         version = self._versions[Part.REGIONS]
         if self._federation is None or self._federation[0] != version:
-            self._federation = (version, federation_config.federation_of(self._read(federation_config.charter_row)))
+            self._federation = (
+                version,
+                federation_config.decode_federation(self._read(federation_config.read_config_row)),
+            )
         return self._federation[1]
 
     def region_reports(self) -> bytes:
@@ -180,12 +183,12 @@ class ControlView:
         Some items are None, and the caller must skip them.
         """
         yield from self._read(iam_regions.list_unapplied)
-        for name in self._read(protections.names):
+        for name in self._read(protections.list_protected_names):
             yield self._read(partial(protections.find_unapplied_account, name=name))
 
     def events(self, query: ListEvents) -> EventsAnswer:
         """Returns a page of the cluster's event history, without caching."""
-        return self._read(lambda reader: events.page(reader, query))
+        return self._read(lambda reader: events.list_events(reader, query))
 
     def buckets_with(self, kind: str) -> tuple[str, ...]:
         """Returns the names of the buckets that have a document of this kind."""
@@ -200,7 +203,7 @@ class ControlView:
         return self._quotas.get(
             f"{holder} {name}",
             self._versions[Part.QUOTAS],
-            lambda: self._read(lambda reader: quotas.quota(reader, holder, name)),
+            lambda: self._read(lambda reader: quotas.read_quota(reader, holder, name)),
         )
 
     def federation_quota(self, holder: Holder, name: str) -> Quota:
@@ -208,7 +211,7 @@ class ControlView:
         return self._federal_quotas.get(
             f"{holder} {name}",
             self._versions[Part.ACCOUNTS],
-            lambda: self._read(lambda reader: quotas.federal_quota(reader, holder, name)),
+            lambda: self._read(lambda reader: quotas.read_federation_quota(reader, holder, name)),
         )
 
     def document(self, bucket: str, kind: str) -> BucketDocument | None:
@@ -234,7 +237,7 @@ class ControlView:
 
     def deleting_buckets(self) -> tuple[BucketRow, ...]:
         """Returns the buckets that are being deleted, sorted by name."""
-        return self._read(read.deleting_buckets)
+        return self._read(read.list_deleting_buckets)
 
     def named_key(self, name: str) -> NamedKeyRow | None:
         return self.named_keys().get(name)
@@ -256,7 +259,7 @@ class ControlView:
         """Returns the operators. The same cached object is returned until an operator changes."""
         version = self._versions[Part.OPERATORS]
         if self._operators is None or self._operators[0] != version:
-            self._operators = (version, self._read(operators.operators))
+            self._operators = (version, self._read(operators.list_operators))
         return self._operators[1]
 
     def remote(self, name: str) -> RemoteRow | None:
@@ -269,13 +272,13 @@ class ControlView:
         """Returns whether any record of this kind exists, so that an idle worker can skip its queries."""
 
         def load(reader: Reader) -> bool:
-            return bool(records.page(reader, ListRecords(prefix=f"{kind}/", limit=1)).records)
+            return bool(records.list_records(reader, ListRecords(prefix=f"{kind}/", limit=1)).records)
 
         return self._record_kinds.get(kind, self._versions[Part.RECORDS], lambda: self._read(load))
 
     def records(self, prefix: str) -> tuple[RecordRow, ...]:
         """Returns the first page of records under `prefix`. The result is cached until any record changes."""
-        load = partial(records.page, query=ListRecords(prefix=prefix))
+        load = partial(records.list_records, query=ListRecords(prefix=prefix))
         return self._records.get(prefix, self._versions[Part.RECORDS], lambda: self._read(load).records)
 
     def user(self, name: str) -> UserRow | None:
@@ -292,19 +295,19 @@ class ControlView:
 
     def iam(self, kind: Entity, name: str) -> Attributes:
         """Returns an IAM entity's attributes, which are empty if the entity does not exist."""
-        load = partial(iam.attributes, kind=kind, name=name)
+        load = partial(iam.read_attributes, kind=kind, name=name)
         return self._iam.get(kind.reference(name), self._versions[Part.USERS], lambda: self._read(load))
 
     def key_with_limits(self, access_key: str) -> tuple[AccessKeyAnswer, Attributes, Attributes]:
         """Reads a key, its attributes and its user's attributes in one transaction, without caching."""
-        return self._read(partial(read.key_with_limits, name=access_key))
+        return self._read(partial(read.read_key_with_attributes, name=access_key))
 
-    def regions_knew_key(self, access_key: str) -> bool:
+    def was_key_shared(self, access_key: str) -> bool:
         return self._read(partial(iam_regions.was_key_shared, name=access_key))
 
     def iam_names(self, kind: Entity, attribute: str = CREATED) -> list[str]:
         """Returns the entities of a kind that have the attribute, without caching."""
-        return self._read(partial(iam.names, kind=kind, attribute=attribute))
+        return self._read(partial(iam.list_names, kind=kind, attribute=attribute))
 
     def iam_entities(self) -> list[str]:
         return self._read(iam.describe_entities)
@@ -317,10 +320,10 @@ class ControlView:
         return self._api_tokens.get(
             token,
             self._versions[Part.API_TOKENS],
-            lambda: self._read(lambda reader: api_tokens.api_token(reader, token)).token,
+            lambda: self._read(lambda reader: api_tokens.find_api_token(reader, token)).token,
         )
 
-    def admins(self, limit: int) -> tuple[tuple[AccessKeyAnswer, ...], tuple[ApiTokenRow, ...]]:
+    def admin_credentials(self, limit: int) -> tuple[tuple[AccessKeyAnswer, ...], tuple[ApiTokenRow, ...]]:
         """Returns up to `limit` access keys and `limit` tokens of administrators, without caching."""
         return self._read(lambda reader: (read.admin_keys(reader, limit), api_tokens.admin_tokens(reader, limit)))
 

@@ -24,7 +24,7 @@ from dwd.blocks.pins.guard import PinGuard
 from dwd.blocks.rpc.client import RemoteFragments
 from dwd.blocks.rpc.server import FragmentServer
 from dwd.blocks.store import ErasureBlockStore
-from dwd.cluster.events.build import reporter
+from dwd.cluster.events.build import build_event_reporter
 from dwd.cluster.failover.context import LocalContext
 from dwd.cluster.sharding.claims import ClaimsWorker
 from dwd.cluster.sharding.context import ShardContext
@@ -58,20 +58,20 @@ from dwd.node.blocks.reports import NodeBlockReports
 from dwd.node.blocks.space_workers import build_space_workers
 from dwd.node.context import NodeContext
 from dwd.node.device_processes.host import ProcessHost
-from dwd.node.identity.renewal import certificate_worker
-from dwd.node.job_runner import is_finalizing, job_runner
+from dwd.node.identity.renewal import build_certificate_worker
+from dwd.node.job_runner import is_finalizing, open_job_runner
 from dwd.node.membership.announce import AnnounceWorker
 from dwd.node.membership.removal import ASK_SECONDS, RemovalWorker, write_removed
 from dwd.node.metadata import Metadata
 from dwd.node.metadata_copy.worker import MetadataCopy, open_copy
 from dwd.node.network import Network
-from dwd.node.object_workers import lifecycle_workers, notification_workers
-from dwd.node.objects import block_store, open_objects
+from dwd.node.object_workers import make_lifecycle_workers, make_notification_workers
+from dwd.node.objects import make_block_store, open_objects
 from dwd.node.regions import NodeRegions
-from dwd.node.sharding import shard_context
+from dwd.node.sharding import build_shard_context
 from dwd.node.steady_state import SteadyState, has_leader_contact
 from dwd.node.storage import Storage
-from dwd.node.survival import failover_context, survival_context
+from dwd.node.survival import build_failover_context, build_survival_context
 from dwd.objects.context import Context
 from dwd.objects.service import ObjectService
 from dwd.objects.tiering.remote_tiers import RemoteTiers
@@ -137,7 +137,7 @@ class Background:
             copy = await stack.enter_async_context(open_copy(node_context, storage, metadata, router))
             remotes = await stack.enter_async_context(open_remotes(node_context, metadata.client))
             tiers = build_remote_tiers(node_context, metadata.client, remotes)
-            store = block_store(node_context, metadata.client, topology, router, tiers)
+            store = make_block_store(node_context, metadata.client, topology, router, tiers)
             stack.push_async_callback(store.close)
             catalogue = ClientCatalogue(metadata.client)
             healing = await stack.enter_async_context(
@@ -150,7 +150,7 @@ class Background:
             regions = await stack.enter_async_context(NodeRegions.open(node_context, network, context, tasks, workers))
             stack.push_async_callback(tasks.close)  # workers end before the links that they use
             jobs = JobStore(meta=metadata.client, kinds=(), clock=node_context.clock)
-            failover = failover_context(node_context, network, metadata, topology)
+            failover = build_failover_context(node_context, network, metadata, topology)
             failover.assessor.survey.ask_pins = context.pins.ask_cluster
             yield cls(
                 node_context=node_context,
@@ -170,14 +170,14 @@ class Background:
                 tiers=tiers,
                 remotes=remotes,
                 purges=PurgeRouter(topology, storage.fragments, remote),
-                shards=shard_context(node_context, network, metadata, jobs),
+                shards=build_shard_context(node_context, network, metadata, jobs),
                 jobs=jobs,
-                runner=await stack.enter_async_context(job_runner(node_context, metadata.client)),
-                survival=survival_context(node_context, metadata, failover, jobs),
+                runner=await stack.enter_async_context(open_job_runner(node_context, metadata.client)),
+                survival=build_survival_context(node_context, metadata, failover, jobs),
                 failover=failover,
                 tasks=tasks,
                 workers=workers,
-                finder=discovery_worker(node_context, network, metadata.host),
+                finder=build_discovery_worker(node_context, network, metadata.host),
                 copy=copy,
             )
 
@@ -254,14 +254,14 @@ class Background:
                 believe=self.storage.devices.clear_suspicion,
             ),
             self.disks,
-            certificate_worker(context, self.network, self.metadata),
+            build_certificate_worker(context, self.network, self.metadata),
             LayoutWorker(meta=meta, topology=self.topology, clock=clock, settle_seconds=blocks.layout_settle_seconds),
             FenceWorker(local=self.storage.fragments, meta=meta),
             wakes_on=WATCHED,
         )
         self._start(
             RetireWorker(meta=meta, clock=clock, after_seconds=blocks.layout_retire_seconds),
-            reporter(node, meta, self.metadata.host, self.healing, clock),
+            build_event_reporter(node, meta, self.metadata.host, self.healing, clock),
             FenceSweeper(meta=meta, clock=clock),
             self.survival.autopilot,
             self.survival.maintenance,
@@ -294,10 +294,10 @@ class Background:
                 before_end=self.copy.flush if self.copy else None,
             ),
             VersionWorker(host=host, client=meta, clock=clock, finalizing=partial(is_finalizing, meta)),
-            UpkeepWorker(client=meta, clock=clock, may_drain=self._build_pin_guard().may_drain),
+            UpkeepWorker(client=meta, clock=clock, may_drain=self._build_pin_guard().may_remove_block_lists),
             wakes_on=WATCHED,
         )
-        leaderships, loads = GrpcLeaderships(node, host, channels, clock), self.shards.balancer.notable_loads
+        leaderships, loads = GrpcLeaderships(node, host, channels, clock), self.shards.balancer.busy_shard_loads
         self._start(LeadershipWorker(client=meta, leaderships=leaderships, loads=loads, clock=clock))
         self._start(ClaimsWorker(meta=meta, clock=clock), DeletionWorker(client=meta, clock=clock))
         self._start(
@@ -319,8 +319,10 @@ class Background:
 
     def _start_object_workers(self) -> None:
         context, meta = self.node_context, self.metadata.client
-        self._start(*lifecycle_workers(meta, self.catalogue, self.store, self.tiers, context.clock, context.passes))
-        self._start(*notification_workers(context, meta, self.tasks), pace=PACE_FULL, wakes_on=WATCHED)
+        self._start(
+            *make_lifecycle_workers(meta, self.catalogue, self.store, self.tiers, context.clock, context.passes)
+        )
+        self._start(*make_notification_workers(context, meta, self.tasks), pace=PACE_FULL, wakes_on=WATCHED)
         self._start(
             VaultWorker(meta, context.keyring, context.clock), pace=PACE_FULL, wakes_on=frozenset({Part.BUCKETS})
         )
@@ -372,7 +374,7 @@ class Background:
         )
 
 
-def discovery_worker(node_context: NodeContext, network: Network, host: Host) -> Finder:
+def build_discovery_worker(node_context: NodeContext, network: Network, host: Host) -> Finder:
     """Builds the worker that discovers other nodes while this one has no contact with the control group's leader."""
     seeds = map(str, node_context.settings.cluster.seeds)
     return Finder(network.whereabouts, network.telling, seeds=seeds, has_leader=partial(has_leader_contact, host))

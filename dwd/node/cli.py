@@ -5,9 +5,9 @@ Heavy parts are imported by the command that needs them.
 
 from __future__ import annotations
 
-from dwd.base.requirements import refuse_unsupported
+from dwd.base.requirements import exit_if_unsupported
 
-refuse_unsupported()  # before the imports that would fail less clearly
+exit_if_unsupported()  # before the imports that would fail less clearly
 
 import asyncio
 import json
@@ -20,15 +20,15 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from dwd.base.errors import DwError, InvalidArgument
-from dwd.base.escaping import accept_any_character, quote_for_shell
+from dwd.base.escaping import escape_unencodable, quote_for_shell
 from dwd.base.exits import Exit, exit_code, report
-from dwd.base.help_pages import HELP, asks_for_help, is_runnable, page_of
+from dwd.base.help_pages import HELP, asks_for_help, build_help_page, is_runnable
 from dwd.base.help_text import help_text
-from dwd.base.terminal import has_colours, width_of
+from dwd.base.terminal import has_colours, terminal_width
 from dwd.base.user_files import STANDARD_INPUT, read_secret
 from dwd.base.version import VERSION
 from dwd.node.commands import slot
-from dwd.node.commands.common import ConfigOption, JsonFlag, say, translate_argument_errors
+from dwd.node.commands.common import ConfigOption, JsonFlag, print_line, translate_argument_errors
 from dwd.node.commands.formats import about, examine, migrate, trial
 from dwd.node.commands.pod import pod
 from dwd.node.commands.quickstart import quickstart
@@ -103,10 +103,10 @@ def init(
     order = b""
     options = {"at": at, "backup": backup, "policy": policy, "instant": "true" * instant, "drill": "true" * drill}
     if from_backup or identity or any(options.values()):
-        from dwd.base.instants import explain_parsed_time, restore_point
+        from dwd.base.instants import explain_parsed_time, normalize_restore_time
         from dwd.node.setup.from_backup import build_restore_request
 
-        options["at"] = restore_point(at, SystemClock().unix_ms())
+        options["at"] = normalize_restore_time(at, SystemClock().unix_ms())
         if note := explain_parsed_time("--at", at, options["at"]):
             sys.stderr.write(note + "\n")
         order = build_restore_request(from_backup, identity, options, nodes=wait_for_nodes)
@@ -121,7 +121,7 @@ def init(
     )
     _print_cluster(created, cluster_name, settings.node, config, as_json=as_json)
     if order and not as_json:
-        say(f"the restore starts once the layout includes {wait_for_nodes} of the nodes; see `dwctl job list`")
+        print_line(f"the restore starts once the layout includes {wait_for_nodes} of the nodes; see `dwctl job list`")
 
 
 def _print_cluster(created: Initialised, cluster_name: str, node: Node, config: Path | None, *, as_json: bool) -> None:
@@ -137,7 +137,7 @@ def _print_cluster(created: Initialised, cluster_name: str, node: Node, config: 
         "key_file": str(key_file),
     }
     option = f" --config {quote_for_shell(config)}" if config else ""
-    say(
+    print_line(
         json.dumps(facts)
         if as_json
         else f"cluster {created.cluster} ({cluster_name}) is ready to start\n"
@@ -174,7 +174,7 @@ def join(
     identity = asyncio.run(join_cluster(settings, text, clock=SystemClock(), rng=SystemRng()))
     facts = {"cluster_id": identity.cluster_id, "node_id": hex_id(identity.node_id), "name": identity.node_name}
     option = f" --config {quote_for_shell(config)}" if config else ""
-    say(
+    print_line(
         json.dumps(facts)
         if as_json
         else f"this is now node {facts['node_id']} ({identity.node_name}) of cluster {identity.cluster_id}\n"
@@ -239,7 +239,7 @@ def recover(
     }
     option = f" --config {quote_for_shell(config)}" if config else ""
     lines = [f"node {facts['node_id']} has a certificate valid until {until:%Y-%m-%d %H:%M} UTC", *result.checked]
-    say(
+    print_line(
         json.dumps(facts)
         if as_json
         else "\n  ".join(lines)
@@ -260,18 +260,18 @@ def operator_issue(
     Run it on a node as root or as the daemon's user. It authenticates with the node's key.
     """
     from dwd.node.config.load import load
-    from dwd.node.identity.operator_issue import issue
+    from dwd.node.identity.operator_issue import issue_operator_certificate
     from dwd.runtime.clock import SystemClock
 
     settings = load(config, os.environ)
-    issued = asyncio.run(issue(settings, name, role.lower(), out, clock=SystemClock())).admitted
+    issued = asyncio.run(issue_operator_certificate(settings, name, role.lower(), out, clock=SystemClock())).admitted
     facts = {
         "operator": issued.name,
         "role": issued.role,
         "ends_unix_ms": issued.expires_unix_ms,
         "directory": str(out),
     }
-    say(
+    print_line(
         json.dumps(facts)
         if as_json
         else (
@@ -284,7 +284,7 @@ def operator_issue(
 @app.command("check-config")
 def check_config(config: ConfigOption = None, as_json: JsonFlag = False) -> None:
     """Check the settings and the files and addresses in them. Lists all errors, and exits 2 if there are any."""
-    from dwd.node.config.descriptors import describe_fd_budget, fd_budget
+    from dwd.node.config.descriptors import compute_fd_budget, describe_fd_budget
     from dwd.node.config.faults import build_config_error
     from dwd.node.config.load import load_with_faults
     from dwd.node.setup.check import find_config_faults
@@ -297,20 +297,20 @@ def check_config(config: ConfigOption = None, as_json: JsonFlag = False) -> None
     faults = refused or find_config_faults(settings, OsFiles(), clock=SystemClock())
     warnings = [name.fault for name in former if name.fault not in faults]
     if as_json:
-        say(
+        print_line(
             json.dumps(
                 {"faults": [item.json_fields for item in faults], "warnings": [item.json_fields for item in warnings]}
             )
         )
     else:
         for warning in warnings:
-            say(f"warning: {warning}")
+            print_line(f"warning: {warning}")
         for fault in faults:
-            say(str(fault))
+            print_line(str(fault))
         about = config or "defaults and DWD_ variables (no file specified)"
         count = "1 error" if len(faults) == 1 else f"{len(faults)} errors"
-        say(describe_fd_budget(fd_budget(settings, resource.getrlimit(resource.RLIMIT_NOFILE)[1])))
-        say(f"{about}: {count}" if faults else f"{about}: the settings are valid")
+        print_line(describe_fd_budget(compute_fd_budget(settings, resource.getrlimit(resource.RLIMIT_NOFILE)[1])))
+        print_line(f"{about}: {count}" if faults else f"{about}: the settings are valid")
     if faults:
         raise typer.Exit(Exit.USAGE)
 
@@ -320,12 +320,12 @@ def show_config() -> None:
     """Print a settings file with the description and default of every key."""
     from dwd.node.config.document import render_sample_config
 
-    say(render_sample_config().rstrip("\n"))
+    print_line(render_sample_config().rstrip("\n"))
 
 
 def print_version(*, asked: bool) -> None:
     if asked:
-        say(f"dwd {VERSION}")
+        print_line(f"dwd {VERSION}")
         raise typer.Exit
 
 
@@ -336,7 +336,7 @@ def main(command: typer.Typer = app) -> None:
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
     os.environ.setdefault("GRPC_EXPERIMENTS", "-event_engine_client,-event_engine_listener")
     os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")  # the search reads every installed package's metadata
-    accept_any_character(sys.stdout)
+    escape_unencodable(sys.stdout)
     try:
         with translate_argument_errors():
             _exit_with_help(command, sys.argv[1:])
@@ -356,7 +356,7 @@ def _exit_with_help(root: typer.Typer, words: list[str]) -> None:
         command, name, words = command.commands[words[0]], f"{name} {words[0]}", words[1:]
     is_unknown = bool(words) and not is_runnable(command) and not words[0].startswith("-")
     if not is_unknown and (asks_for_help(command, words) or not (words or is_runnable(command))):
-        text = help_text(page_of(name, command), width_of(sys.stdout), colours=has_colours(sys.stdout))
+        text = help_text(build_help_page(name, command), terminal_width(sys.stdout), colours=has_colours(sys.stdout))
         sys.stdout.write(text + "\n")
         sys.exit(Exit.DONE if words else Exit.USAGE)
 

@@ -54,7 +54,7 @@ class MetricsPush:
     async def work(self) -> Progress:
         from dwd.runtime.observability.otlp.points import Period, collect  # noqa: PLC0415 - as above
 
-        await increments.gather()
+        await increments.gather_process_metrics()
         period = Period(began_ns=self._began_ms * 1_000_000, now_ns=self._clock.unix_ms() * 1_000_000)
         self._sender.send_metrics(await run_in_steps(collect(self._node, period)))
         return Progress.IDLE

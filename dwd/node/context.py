@@ -13,9 +13,9 @@ from dwd.net.keys.keyring import Keyring, decrypt_keyring
 from dwd.net.middleware.chain import Middleware
 from dwd.net.pki import identity as identities
 from dwd.net.pki.identity import Identity
-from dwd.node.config.descriptors import fd_budget
+from dwd.node.config.descriptors import compute_fd_budget
 from dwd.node.config.settings import Settings
-from dwd.node.data_dir.paths import DataClaim, claim_data, paths_of
+from dwd.node.data_dir.paths import DataClaim, lock_data_dir, paths_of
 from dwd.node.data_dir.starts import StartTokens
 from dwd.node.identity.recoveries import log_recoveries as tell_recoveries
 from dwd.node.membership.removal import require_not_removed
@@ -74,10 +74,10 @@ def load_context(settings: Settings, ports: Ports, on_fatal: Callable[[BaseExcep
     require_not_removed(files, paths, identity)
     tell_recoveries(files, paths)
     ring = decrypt_keyring(identity.sealing, files.read(paths.keyring))
-    claim = claim_data(files, paths, cluster=identity.cluster_id, node=identity.node_id)
+    claim = lock_data_dir(files, paths, cluster=identity.cluster_id, node=identity.node_id)
     starts = StartTokens(paths, files, rng)
     if claim.fresh:
-        starts.forget(paths.data)
+        starts.drop_tokens(paths.data)
     try:
         epochs = Epochs(files, paths.recovery, clock)
         epochs.require_unfenced()
@@ -100,7 +100,7 @@ def load_context(settings: Settings, ports: Ports, on_fatal: Callable[[BaseExcep
         data_is_old=starts.is_old(paths.data),
         domain=Domain(region=node.region, zone=node.zone, rack=node.rack),
         started=clock.monotonic(),
-        descriptors=fd_budget(settings, resource.getrlimit(resource.RLIMIT_NOFILE)[0]),
+        descriptors=compute_fd_budget(settings, resource.getrlimit(resource.RLIMIT_NOFILE)[0]),
         on_fatal=on_fatal,
         ports=ports,
         passes=Passes(clock, PassDirectory(files=files, path=paths.passes)),

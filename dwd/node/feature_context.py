@@ -16,17 +16,17 @@ from dwd.net.pki.peers import Peer, PeerKind
 from dwd.node.background import Background
 from dwd.node.config.listing import list_effective_settings
 from dwd.node.gateway_workers.daemon.pool import WorkerPool
-from dwd.node.installation import installation_of, s3_listener
+from dwd.node.installation import describe_installation, s3_listener
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
-from dwd.node.processes.supervisor import child_processes
+from dwd.node.processes.supervisor import summarize_child_processes
 from dwd.node.serving.readiness import build_health_checks
 from dwd.node.serving.shutdown import GracefulShutdown
 from dwd.runtime.config.sections import Section
 from dwd.runtime.loop_lag import LoopLag
 
 
-def feature_context(
+def build_feature_context(
     background: Background, worker_pool: WorkerPool, lag: LoopLag, shutdown: GracefulShutdown, stack: AsyncExitStack
 ) -> FeatureContext:
     node_context, network, metadata = background.node_context, background.network, background.metadata
@@ -54,7 +54,7 @@ def feature_context(
         routes=network.routes,
         workers=background.workers,
         gateway_workers=worker_pool.status,
-        child_processes=child_processes,
+        child_processes=summarize_child_processes,
         keyring=lambda: node_context.keyring,
         loop_lag=lag.seconds,
         s3=s3_listener(node_context.settings),
@@ -88,7 +88,7 @@ def _list_components(background: Background) -> Iterator[object]:
     """
     node, metadata = background.node_context, background.metadata
     yield from (section for _, section in node.settings if isinstance(section, Section))
-    yield from (node.identity, node.descriptors, node.ports.alert_rules, installation_of(node))
+    yield from (node.identity, node.descriptors, node.ports.alert_rules, describe_installation(node))
     yield from (metadata.databases, metadata.audit, metadata.trail_parts, background.network.server)
     yield from (background.store, background.router, background.purges, background.remotes)
     yield from (background.runner, background.failover, background.object_context)

@@ -11,11 +11,11 @@ import google_crc32c
 from google.protobuf.internal import api_implementation
 
 from dwd.api.admin.context import S3Listener
-from dwd.api.s3.native_crc64 import native_update
+from dwd.api.s3.native_crc64 import load_native_update
 from dwd.base.machine import Fallback, Listener
 from dwd.blocks.isal import IsalMath, fragment_math
 from dwd.features.sql.worker import landlock
-from dwd.net.http.http import counts_acknowledged_bytes
+from dwd.net.http.http import has_ack_counter
 from dwd.node.config.client_limits import choose_shard_processes
 from dwd.node.config.settings import Settings
 from dwd.node.context import NodeContext
@@ -25,7 +25,7 @@ from dwd.runtime.config.installation import Installation
 from dwd.runtime.config.values import Address
 
 
-def installation_of(node_context: NodeContext) -> Installation:
+def describe_installation(node_context: NodeContext) -> Installation:
     settings = node_context.settings
     section = settings.postgres
     postgres = _describe_listener(
@@ -47,7 +47,7 @@ def installation_of(node_context: NodeContext) -> Installation:
         gateway_workers=settings.gateway.workers,
         shard_processes=choose_shard_processes(settings),
         device_processes=len(settings.devices) if settings.blocks.device_processes else 0,
-        fallbacks=process_fallbacks,
+        fallbacks=detect_fallbacks,
     )
 
 
@@ -59,7 +59,7 @@ def s3_listener(settings: Settings) -> S3Listener:
 
 
 @cache
-def process_fallbacks() -> tuple[Fallback, ...]:
+def detect_fallbacks() -> tuple[Fallback, ...]:
     """Returns the slower fallbacks that this process uses because the platform lacks a fast path.
 
     This call blocks. Raises OSError if file descriptors have run out.
@@ -71,10 +71,10 @@ def process_fallbacks() -> tuple[Fallback, ...]:
             Fallback.SHARED_OPENSSL: not tls_transport.lacks_shared_openssl(),
             Fallback.ERASURE_CODING: isinstance(fragment_math(), IsalMath),
             Fallback.CRC32C: google_crc32c.implementation != "python",
-            Fallback.CRC64: native_update() is not None,
+            Fallback.CRC64: load_native_update() is not None,
             Fallback.PROTOBUF: api_implementation.Type() != "python",
             Fallback.MALLOC_TRIM: can_trim(),
-            Fallback.TCP_INFO: counts_acknowledged_bytes(connection),
+            Fallback.TCP_INFO: has_ack_counter(connection),
             Fallback.LANDLOCK: landlock.is_available(),
         }
     return tuple(fallback for fallback, fast in works.items() if not fast)

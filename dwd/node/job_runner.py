@@ -17,7 +17,7 @@ _log = structlog.get_logger("dwd.node")
 
 
 @asynccontextmanager
-async def job_runner(context: NodeContext, meta: MetaClient) -> AsyncIterator[JobRunner]:
+async def open_job_runner(context: NodeContext, meta: MetaClient) -> AsyncIterator[JobRunner]:
     """Yields the job runner, and releases the leases of its running jobs on exit."""
     async with Tasks("jobs", _log_failure) as tasks:
         node = context.identity.node_id

@@ -28,7 +28,7 @@ from dwd.features.context import FeatureContext
 from dwd.meta.jobs.kinds import JobKind
 from dwd.node.identity.authority_job import DropAuthorityKind, Nodes, RotateAuthorityKind
 from dwd.node.identity.keyring_job import RotateKind
-from dwd.objects.bulk_delete.job import emptying_kinds
+from dwd.objects.bulk_delete.job import build_bulk_delete_kinds
 from dwd.objects.context import Context
 from dwd.objects.transfer.bucket_pair import BucketOpener
 from dwd.objects.transfer.copy_job import CopyKind
@@ -71,9 +71,9 @@ def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
         DeviceRetireKind(survey),
         ScrubKind(meta, GrpcDeviceFleet(context.node, context.channels)),
         CopyKind(places),
-        *emptying_kinds(meta, clock, regions.failover.gate.pending_senders),
+        *build_bulk_delete_kinds(meta, clock, regions.failover.gate.find_pending_senders),
         SplitKind(Steps(meta, clock)),
-        MergeKind(Steps(meta, clock, pin_guard.may_drain)),
+        MergeKind(Steps(meta, clock, pin_guard.may_remove_block_lists)),
         MoveKind(meta=meta, survey=context.shards.survey, clock=clock),
         ImportKind(places),
         MirrorKind(places),

@@ -18,7 +18,7 @@ import uvloop
 
 from dwd.base.errors import DwError
 from dwd.base.exits import Exit
-from dwd.node.config.descriptors import fd_budget
+from dwd.node.config.descriptors import compute_fd_budget
 from dwd.node.config.former_names import FormerName
 from dwd.node.config.settings import Settings
 from dwd.node.daemon import Daemon, SetUp
@@ -28,7 +28,7 @@ from dwd.node.interpreter import GC_THRESHOLDS, options_of, prepare_process
 from dwd.node.ports import Ports
 from dwd.runtime.allocator import trim_eagerly
 from dwd.runtime.descriptors import DescriptorLimit
-from dwd.runtime.notify import Notifier, notifier_from
+from dwd.runtime.notify import Notifier, create_notifier
 from dwd.runtime.pinned_package import pin_package
 from dwd.runtime.process_metrics import STARTS
 from dwd.runtime.threads import deprioritize_other_threads, start_thread_pool
@@ -60,7 +60,7 @@ def run_daemon(
         _log.warning("a setting uses a deprecated name", setting=name.found, now=name.now, hint=name.fault.hint)
     STARTS.add(1)
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-        code = runner.run(_serve(settings, ports or Ports(), notifier or notifier_from(os.environ), set_up))
+        code = runner.run(_serve(settings, ports or Ports(), notifier or create_notifier(os.environ), set_up))
     _exit_if_a_disk_hangs(code)
     return code
 
@@ -77,7 +77,7 @@ def _exit_if_a_disk_hangs(code: int) -> None:
 
 
 def _log_descriptors(settings: Settings, limit: DescriptorLimit) -> None:
-    budget = fd_budget(settings, limit.soft)
+    budget = compute_fd_budget(settings, limit.soft)
     facts = {"limit": limit.soft, "raised_from": limit.before, "needed": budget.needed, "store": budget.store}
     facts |= {"s3": budget.s3, "grpc": budget.grpc, "admin": budget.admin}
     if budget.is_too_low:

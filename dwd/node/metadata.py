@@ -162,7 +162,7 @@ async def open_audit_log(
 
 def _report_poor_links(network: Network, host: Host) -> None:
     if network.routes.has_poor_links():
-        host.note_poor_links()
+        host.report_poor_links()
 
 
 async def _prepare_machines(
@@ -179,7 +179,7 @@ async def _prepare_machines(
             pool = ShardProcesses(
                 count, options_of(settings), settings.gateway, node_context.clock, databases.meter, module
             )
-            await stack.enter_async_context(pool.running())
+            await stack.enter_async_context(pool.run_processes())
             databases.choose_process = pool.choose
         lanes = (SeparateLanes if count else ThreadLanes)(threads=MACHINE_THREADS, name="dwd-group")
         stack.push_async_callback(lanes.close)

@@ -40,7 +40,7 @@ def start_disk_workers(
     def forward_measurement() -> None:
         log.fit_to_free_space(disk.free)
         databases.limit_wal_size(disk.free)
-        host.note_full(disk.why_full())
+        host.report_disk_full(disk.explain_if_full())
         for worker in (vacuum, report):
             with suppress(DwError):  # the worker records the error when it next runs
                 if worker.is_due():

@@ -28,7 +28,7 @@ from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Worker
 
 
-def lifecycle_workers(
+def make_lifecycle_workers(
     meta: MetaClient,
     catalogue: BlockCatalogue,
     store: ErasureBlockStore,
@@ -45,7 +45,7 @@ def lifecycle_workers(
     )
 
 
-def notification_workers(context: NodeContext, meta: MetaClient, tasks: Tasks) -> tuple[Worker, ...]:
+def make_notification_workers(context: NodeContext, meta: MetaClient, tasks: Tasks) -> tuple[Worker, ...]:
     disk = partial(context.files.free_bytes, context.paths.data)
     budget = DiskBudget(node=context.identity.node_id, meta=meta, disk=disk, clock=context.clock)
     outbox = OutboxWorker(meta=meta, clock=context.clock, room=budget)

@@ -34,7 +34,7 @@ HASH_THREADS = 2
 _log = structlog.get_logger("dwd.node")
 
 
-def block_store(
+def make_block_store(
     process: ProcessContext, meta: MetaClient, topology: ControlTopology, router: FragmentRouter, tiers: RemoteTiers
 ) -> ErasureBlockStore:
     """Creates the block store from the settings."""

@@ -170,7 +170,7 @@ class NodeRegions:
         objects.quotas.abroad, objects.regions.copies = usage.read_remote_usage, usage
         objects.regions.disks = self.context.failover.gate
         objects.regions.uploads = UploadLister(meta=meta, links=current, clock=clock)
-        ReadThroughServer(objects, sender.replicator).serve(current)
+        ReadThroughServer(objects, sender.make_replicator).serve(current)
         CopyCheck(objects).serve(current)
         serve_anchor_requests(links, meta, clock)
         Receiver(objects, HorizonCheck(meta, purged, clock)).serve(purged)
@@ -207,7 +207,7 @@ class NodeRegions:
             sender, call = regions.context.sender, partial(call_delegate, network.channels)
             sender.delegates = Delegates(node=node_context.identity.node_id, view=view, call=call, clock=objects.clock)
             serve_delegation(network.server, sender.send_for_leader)
-            links.serve_applications(regions.context.enrolment.admit)
+            links.serve_join_requests(regions.context.enrolment.admit)
             network.certificate.add_listener(links)
             stack.callback(view.watch(links.reload_federation, frozenset({Part.REGIONS})))
             stack.enter_context(regions.context.lag.export_gauges())

@@ -14,7 +14,9 @@ from dwd.node.metadata import Metadata
 from dwd.node.network import Network
 
 
-def shard_context(node_context: NodeContext, network: Network, metadata: Metadata, jobs: JobStore) -> ShardContext:
+def build_shard_context(
+    node_context: NodeContext, network: Network, metadata: Metadata, jobs: JobStore
+) -> ShardContext:
     node, meta, clock = node_context.identity.node_id, metadata.client, node_context.clock
     gauges = Gauges(node=node, host=metadata.host, meta=meta, meter=metadata.databases.meter, clock=clock)
     survey, store = ShardSurvey(meta.view, GrpcReporters(node, gauges, network.channels)), BalancerStore(meta, clock)

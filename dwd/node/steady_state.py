@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.blocks.devices import device_facts
-from dwd.meta.core.absences import AbsenceKind, absences
+from dwd.meta.core.absences import AbsenceKind, list_absences
 from dwd.meta.core.control.nodes import FINAL_STATES
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceState, Liveness, NodeStanding
@@ -61,7 +61,7 @@ def _is_steady(topology: Topology) -> bool:
         all(row.liveness is Liveness.UP and row.standing is NodeStanding.ACTIVE for row in topology.nodes)
         and all(row.state is DeviceState.ACTIVE or row.state in FINAL_STATES for row in topology.devices)
         and not topology.shard_map.reshardings
-        and not any(absences(topology, kind) for kind in AbsenceKind)
+        and not any(list_absences(topology, kind) for kind in AbsenceKind)
     )
 
 

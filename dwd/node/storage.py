@@ -16,7 +16,7 @@ from dwd.node.blocks.device_opener import DeviceOpener, DeviceSetup
 from dwd.node.blocks.devices import DeviceSet
 from dwd.node.context import NodeContext
 from dwd.node.device_processes.host import ProcessHost
-from dwd.node.processes.build import build_on_disk
+from dwd.node.processes.build import compute_build_id
 from dwd.raft.log.store import RaftLog, RaftLogOptions
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.threads import start_thread_pool
@@ -78,7 +78,7 @@ class Storage:
 
 async def _make_device_host(node_context: NodeContext) -> DeviceHost | ProcessHost:
     if node_context.settings.blocks.device_processes:
-        return ProcessHost(node_context, await asyncio.to_thread(build_on_disk))
+        return ProcessHost(node_context, await asyncio.to_thread(compute_build_id))
     return DeviceHost(node_context.ports.fragments(node_context.clock), node_context.files, node_context.clock)
 
 

@@ -22,7 +22,7 @@ from dwd.node.metadata import Metadata
 from dwd.node.network import Network
 
 
-def failover_context(
+def build_failover_context(
     node_context: NodeContext, network: Network, metadata: Metadata, topology: ControlTopology
 ) -> LocalContext:
     fleet = GrpcFleet(node_context.identity.node_id, network.channels, metadata.client.view)
@@ -37,7 +37,7 @@ def failover_context(
     )
 
 
-def survival_context(
+def build_survival_context(
     node_context: NodeContext, metadata: Metadata, failover: LocalContext, jobs: JobStore
 ) -> SurvivalContext:
     """Builds the components for fault tolerance and maintenance.

@@ -10,7 +10,7 @@ from dwd.meta.core.control.rows import BucketRow
 from dwd.objects.access.decide import BucketRules
 from dwd.objects.access.policy import Policy, Statement
 from dwd.objects.access.principals import ANONYMOUS
-from dwd.objects.access.stored_format import KINDS, POLICY, bucket_rules
+from dwd.objects.access.stored_format import KINDS, POLICY, parse_bucket_rules
 from dwd.objects.settings import MINIO_COMPATIBLE
 from dwd.runtime.turns import run_in_steps
 
@@ -35,7 +35,7 @@ class Rules:
         """Returns whether the bucket follows MinIO's rules. Raises Unavailable if this node has no control state."""
         return MINIO_COMPATIBLE.of(self._meta.view.topology(), bucket=bucket)
 
-    async def of(self, row: BucketRow) -> BucketRules:
+    async def load_rules(self, row: BucketRow) -> BucketRules:
         """Returns the bucket's access rules. Raises Unavailable meta.control_stale, or Corrupt."""
         freshness = self._meta.freshness
         if not freshness.is_fresh():
@@ -50,7 +50,7 @@ class Rules:
             and _has_same_access(cached[1], documents)
         ):
             return cached[2]
-        rules = await run_in_steps(bucket_rules(row.name, row.owner, documents))
+        rules = await run_in_steps(parse_bucket_rules(row.name, row.owner, documents))
         if as_minio and rules.policy is not None:
             rules = replace(rules, policy=Policy(tuple(map(_limit_to_unsigned, rules.policy.statements))))
         if len(self._known) >= REMEMBERED_MAX:

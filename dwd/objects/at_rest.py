@@ -91,7 +91,7 @@ class ObjectKeys:
     def named_key(self, name: str) -> WrappingKey:
         """Decrypts and returns a named key.
 
-        If the key is in Vault and not cached, this raises Unavailable. Call `load` first where possible.
+        If the key is in Vault and not cached, this raises Unavailable. Call `prefetch_named_key` first where possible.
 
         Raises NotFound objects.no_such_named_key, PermissionDenied objects.named_key_disabled, or the errors of
         `bucket`.
@@ -114,7 +114,7 @@ class ObjectKeys:
         except VersionRefused as error:
             raise stale_keyring_error() from error
 
-    async def load(self, name: str) -> None:
+    async def prefetch_named_key(self, name: str) -> None:
         """Fetches a named key from Vault into the cache, if needed.
 
         Failures are not raised here, but by the following call to `named_key`.
@@ -146,7 +146,7 @@ def bucket_encryption(row: BucketRow) -> Encryption:
     return encryption_of(row.at_rest)
 
 
-def at_rest_of(compression: int, encryption: Encryption) -> rows.AtRest:
+def build_at_rest(compression: int, encryption: Encryption) -> rows.AtRest:
     """Converts a bucket's compression and encryption settings to the form that the control group stores.
 
     Raises InvalidArgument for customer-provided keys.

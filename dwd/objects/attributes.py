@@ -13,7 +13,7 @@ from dwd.objects.values import Attributes, Caller, PartFacts
 from dwd.objects.version_ids import resolve_requested_version
 
 
-async def attributes(
+async def get_object_attributes(
     context: Context,
     caller: Caller,
     bucket: str,

@@ -17,7 +17,7 @@ from dwd.meta.core.shard.queries import ObjectAnswer
 from dwd.meta.core.shard.rows import ObjectRow, UploadRow
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import BucketRules, Decision, ObjectRules, Reason, Request, decide
-from dwd.objects.access.facts import NOTHING_SAID, Said, context_of
+from dwd.objects.access.facts import NOTHING_SAID, Said, build_condition_context
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.policy import Policy
 from dwd.objects.access.prefixes import allows_all
@@ -173,7 +173,7 @@ def build_access_request(
     """Builds the request that policies evaluate. `owner` is the bucket's owner."""
     principal, rights = Principal(user=caller.user, admin=caller.admin), caller.rights
     session = caller.session_keys or (rights.claims if rights else NOTHING_SAID)
-    context = context_of(caller.facts, principal, owner, said, session=session, tags=tags, action=action)
+    context = build_condition_context(caller.facts, principal, owner, said, session=session, tags=tags, action=action)
     return Request(
         action=action, principal=principal, context=context, bucket=bucket, key=key, found=found, rights=rights
     )
@@ -217,7 +217,7 @@ async def load_bucket_access(
     return BucketAccess(
         row=row,
         caller=add_node_facts(context, caller),
-        rules=await context.rules.of(row),
+        rules=await context.rules.load_rules(row),
         is_minio_compatible=context.rules.is_minio_compatible,
     )
 

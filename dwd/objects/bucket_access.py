@@ -40,7 +40,7 @@ from dwd.objects.values import Caller
 from dwd.runtime.turns import run_in_steps
 
 
-async def policy(context: Context, caller: Caller, bucket: str, *, deadline: float) -> bytes:
+async def get_bucket_policy(context: Context, caller: Caller, bucket: str, *, deadline: float) -> bytes:
     await _require_policy_access(context, caller, bucket, Action.GET_BUCKET_POLICY, deadline=deadline)
     document = context.rules.documents(bucket).get(POLICY)
     if document is None:
@@ -89,28 +89,28 @@ async def remove_policy(context: Context, caller: Caller, bucket: str, *, deadli
 async def is_bucket_public(context: Context, caller: Caller, bucket: str, *, deadline: float) -> bool:
     """Returns whether the bucket's policy or ACL makes it public."""
     row = await authorize_bucket(context, caller, Action.GET_BUCKET_POLICY_STATUS, bucket, deadline=deadline)
-    rules = await context.rules.of(row)
+    rules = await context.rules.load_rules(row)
     acl_is_public = (
         rules.ownership is not Ownership.ENFORCED and not rules.block.ignore_public_acls and is_public(rules.acl)
     )
     return rules.policy_is_public or acl_is_public
 
 
-async def acl(context: Context, caller: Caller, bucket: str, *, deadline: float) -> OwnedAcl:
+async def get_bucket_acl(context: Context, caller: Caller, bucket: str, *, deadline: float) -> OwnedAcl:
     row = await authorize_bucket(context, caller, Action.GET_BUCKET_ACL, bucket, deadline=deadline)
-    rules = await context.rules.of(row)
+    rules = await context.rules.load_rules(row)
     return OwnedAcl(owner=rules.owner, acl=rules.acl)
 
 
 async def set_acl(context: Context, caller: Caller, bucket: str, wish: AclSpec, *, deadline: float) -> None:
     row = await authorize_bucket(context, caller, Action.PUT_BUCKET_ACL, bucket, deadline=deadline)
     owner = row.owner
-    new_acl = await resolve_requested_acl(context, await context.rules.of(row), wish, owner, deadline=deadline)
+    new_acl = await resolve_requested_acl(context, await context.rules.load_rules(row), wish, owner, deadline=deadline)
     private = new_acl == canned_acl(Canned.PRIVATE, owner, owner)
     await store_document(context, bucket, ACL, b"" if private else encode_acl(new_acl), deadline=deadline)
 
 
-async def ownership(context: Context, caller: Caller, bucket: str, *, deadline: float) -> Ownership:
+async def get_ownership(context: Context, caller: Caller, bucket: str, *, deadline: float) -> Ownership:
     await authorize_bucket(context, caller, Action.GET_BUCKET_OWNERSHIP_CONTROLS, bucket, deadline=deadline)
     stored = stored_ownership(context.rules.documents(bucket))
     if stored is None:
@@ -132,7 +132,9 @@ async def set_ownership(
     await store_document(context, bucket, OWNERSHIP, document, deadline=deadline)
 
 
-async def public_access_block(context: Context, caller: Caller, bucket: str, *, deadline: float) -> PublicAccessBlock:
+async def get_public_access_block(
+    context: Context, caller: Caller, bucket: str, *, deadline: float
+) -> PublicAccessBlock:
     await authorize_bucket(context, caller, Action.GET_BUCKET_PUBLIC_ACCESS_BLOCK, bucket, deadline=deadline)
     stored = read_public_access_block(context.rules.documents(bucket))
     if stored is None:

@@ -26,7 +26,7 @@ MinIO's `readonly` policy allows GetBucketLocation but not ListBucket.
 _ANY_USER = "*"
 
 
-async def buckets(context: Context, caller: Caller, *, deadline: float) -> tuple[BucketInfo, ...]:
+async def list_visible_buckets(context: Context, caller: Caller, *, deadline: float) -> tuple[BucketInfo, ...]:
     """Returns the buckets that the caller can see, sorted by name. An administrator sees all.
 
     Raises PermissionDenied if a policy denies the listing.
@@ -53,9 +53,9 @@ async def buckets(context: Context, caller: Caller, *, deadline: float) -> tuple
     return tuple(visible)
 
 
-async def own_buckets(context: Context, caller: Caller, *, deadline: float) -> list[BucketInfo]:
+async def list_own_buckets(context: Context, caller: Caller, *, deadline: float) -> list[BucketInfo]:
     """Returns the caller's buckets, excluding those that others have shared."""
-    visible = await buckets(context, caller, deadline=deadline)
+    visible = await list_visible_buckets(context, caller, deadline=deadline)
     return [bucket for bucket in visible if caller.admin or bucket.owner == caller.user]
 
 
@@ -78,7 +78,7 @@ def _mentions_user(documents: Mapping[str, bytes], user: str) -> bool:
 
 async def _is_shown(context: Context, caller: Caller, row: BucketRow) -> bool:
     try:
-        rules = await context.rules.of(row)
+        rules = await context.rules.load_rules(row)
     except (Corrupt, InvalidArgument):  # one bucket's damaged rules must not hide all others
         return False
     any_user, private = (

@@ -28,7 +28,7 @@ from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.principals import ROLE
 from dwd.objects.access.public import ALL_BLOCKED, NOTHING_BLOCKED
 from dwd.objects.access.stored_format import ACL, BLOCK, OWNERSHIP, REMOVED, encode_acl
-from dwd.objects.at_rest import at_rest_of, encryption_of
+from dwd.objects.at_rest import build_at_rest, encryption_of
 from dwd.objects.authorisation import (
     add_node_facts,
     authorize_bucket,
@@ -37,7 +37,7 @@ from dwd.objects.authorisation import (
     require_allowed,
     require_expected_owner,
 )
-from dwd.objects.context import Context, bucket_info, bucket_row, fresh_bucket
+from dwd.objects.context import Context, bucket_info, bucket_row, read_current_bucket
 from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS, OPTIONS_VERSION, EncryptionOptions, encode_options
 from dwd.objects.core.names import NEW_BUCKET_NAME
 from dwd.objects.documents import read_document, require_control_version, store_document
@@ -62,7 +62,7 @@ async def create_bucket(
     deadline: float,
 ) -> BucketInfo:
     """Creates a bucket. Raises AlreadyExists objects.bucket_owned_by_you or objects.bucket_exists, InvalidArgument
-    (name, profile, too few devices), NotFound objects.no_such_named_key, or the errors of `access_documents`.
+    (name, profile, too few devices), NotFound objects.no_such_named_key, or the errors of `build_access_documents`.
     """
     if not caller.user:
         raise PermissionDenied("objects.access_denied", "anonymous requests cannot create buckets")
@@ -72,12 +72,12 @@ async def create_bucket(
     _authorize_initial_settings(caller, bucket, owner, ownership=ownership, acl=acl, then=then)
     await context.gate.await_open(deadline=deadline)
     NEW_BUCKET_NAME.check(bucket)
-    documents = await access_documents(context, owner, ownership, acl, deadline=deadline)
+    documents = await build_access_documents(context, owner, ownership, acl, deadline=deadline)
     if policy.profile not in {"", AUTO}:
         context.blocks.validate(replace(policy, goal=GOAL.of(context.meta.view.topology())))
     topology = context.meta.view.topology()
     policy = replace(policy, profile=policy.profile or DEFAULT_PROFILE.of(topology))
-    at_rest = at_rest_of(
+    at_rest = build_at_rest(
         DEFAULT_COMPRESSION.of(topology) if compression is None else compression,
         default_encryption(context) if encryption is None else encryption,
     )
@@ -179,8 +179,8 @@ async def set_bucket_at_rest(
         require_control_version(context, OPTIONS_VERSION)
     chosen = default_encryption(context) if to_default else encryption
     while True:  # retries until the deadline, so that a compression change never undoes an encryption change
-        row = await fresh_bucket(context, bucket, deadline=deadline)
-        at_rest = at_rest_of(
+        row = await read_current_bucket(context, bucket, deadline=deadline)
+        at_rest = build_at_rest(
             row.at_rest.compression if compression is None else compression,
             encryption_of(row.at_rest) if chosen is None else chosen,
         )
@@ -195,7 +195,7 @@ async def set_bucket_at_rest(
         document = encode_options(options)
         if document != await read_document(context, row.name, ENCRYPTION_OPTIONS, deadline=deadline):
             await store_document(context, row.name, ENCRYPTION_OPTIONS, document, deadline=deadline)
-    return bucket_info(await fresh_bucket(context, row.name, deadline=deadline))
+    return bucket_info(await read_current_bucket(context, row.name, deadline=deadline))
 
 
 def _describe_at_rest(at_rest: AtRest) -> str:
@@ -246,7 +246,7 @@ async def require_writable(context: Context, caller: Caller, name: str, prefix: 
         raise PermissionDenied("objects.access_denied", f"s3:PutObject is not allowed on all of {name}/{prefix}*")
 
 
-async def access_documents(
+async def build_access_documents(
     context: Context, owner: str, ownership: Ownership | None, wish: AclSpec | None, *, deadline: float
 ) -> dict[str, bytes]:
     """Returns a new bucket's access documents by kind. `wish` is the requested ACL.

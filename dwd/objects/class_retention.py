@@ -63,8 +63,8 @@ def with_class_lock(classification: Classification, version: ObjectRow) -> Objec
     if version.marker or not classification.has_retention_or_hold:
         return version
     classes = classification.classes_of(version.key, decode_headers(version.headers).tags)
-    lock = extend_retention(version.lock, classification.kept_until(classes, stamp_ms(version.modified)))
-    return replace(version, lock=replace(lock, hold=lock.hold or classification.hold_on(classes) is not None))
+    lock = extend_retention(version.lock, classification.retention_end_ms(classes, stamp_ms(version.modified)))
+    return replace(version, lock=replace(lock, hold=lock.hold or classification.find_hold(classes) is not None))
 
 
 def require_deletable(classification: Classification, version: ObjectRow, now_unix_ms: int) -> None:
@@ -72,13 +72,13 @@ def require_deletable(classification: Classification, version: ObjectRow, now_un
     if version.marker:
         return
     classes = classification.classes_of(version.key, decode_headers(version.headers).tags)
-    if hold := classification.hold_on(classes):
+    if hold := classification.find_hold(classes):
         raise PermissionDenied(
             "classification.held",
             f"data class {hold.data_class} is under legal hold",
             hint="an admin can release the hold with `dwctl compliance hold release`",
         )
-    if (until := classification.kept_until(classes, stamp_ms(version.modified))) > now_unix_ms:
+    if (until := classification.retention_end_ms(classes, stamp_ms(version.modified))) > now_unix_ms:
         raise PermissionDenied(
             "classification.retained",
             f"the data class of this version retains it until {format_time(until)}",

@@ -30,7 +30,7 @@ class Completion:
     checksum: Checksum | None
 
 
-def complete(
+def assemble_parts(
     upload: UploadInfo, parts: tuple[CompletedPart, ...], stored: Mapping[int, PartRow], claim: Claim
 ) -> Work[Completion]:
     """Checks the listed parts against the stored ones, and returns the resulting object.

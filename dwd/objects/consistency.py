@@ -21,7 +21,7 @@ from dwd.meta.core.query import Query
 from dwd.objects.authorisation import BucketAccess
 from dwd.objects.context import Context
 from dwd.objects.old_disks import require_caught_up
-from dwd.objects.read_through import find_remote, open_seeding, read_through, remote_answer
+from dwd.objects.read_through import answer_from_remote, find_remote, open_seeding, read_through
 from dwd.objects.regions_port import Majority, OtherRegions, require_port
 from dwd.objects.values import Caller
 
@@ -36,7 +36,7 @@ async def read_at_consistency_level(
     """Queries a version at the request's consistency level. Raises as `require_served` and `Majority` do."""
     meta, restores = context.meta, context.restores.running()
     if restores and (remote := await restores.find(at.row, key, version, deadline=deadline)):
-        return await remote_answer(remote, at.row, key, version, query)
+        return await answer_from_remote(remote, at.row, key, version, query)
     federation = meta.view.federation()
     if federation is None:
         return await meta.read(query, deadline=deadline)
@@ -166,8 +166,8 @@ def require_served(context: Context, caller: Caller, row: BucketRow, *, listing:
 
 def wrong_region_error(federation: Federation, settings: Replication, bucket: str) -> Conflict:
     """Returns the error for a request that needs bucket data which this region does not store."""
-    holders = ", ".join(region.name for region in federation.peers() if settings.holds_all(region))
-    coverage = "stores only part of" if settings.holds(federation.own) else "does not store"
+    holders = ", ".join(region.name for region in federation.peers() if settings.is_full_replica(region))
+    coverage = "stores only part of" if settings.is_stored_in(federation.own) else "does not store"
     return Conflict(
         "geo.bucket_elsewhere",
         f"region {federation.own.name} {coverage} bucket {bucket}; it is stored in {holders or 'removed regions'}",
@@ -200,7 +200,7 @@ def _resolve_level(
 ) -> tuple[Replication, Consistency]:
     require_caught_up(context.meta.view, federation)
     settings = context.meta.view.replication(row.name)
-    if not settings.holds(federation.own):
+    if not settings.is_stored_in(federation.own):
         raise wrong_region_error(federation, settings, row.name)
     if pact := context.meta.view.strong_config(row.name):
         _require_voter(federation, pact)

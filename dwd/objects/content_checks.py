@@ -26,7 +26,7 @@ from dwd.runtime.files import Buffer
 from dwd.runtime.turns import run_in_steps
 
 
-async def validator_for(context: Context, row: BucketRow, *, deadline: float) -> ContentValidator | None:
+async def load_validator(context: Context, row: BucketRow, *, deadline: float) -> ContentValidator | None:
     """Returns the bucket's validator, or None if it has no rules. Raises Unavailable while the rules change."""
     if not row.rules:
         return None
@@ -56,7 +56,7 @@ async def with_validation(
 ) -> Body:
     """Wraps `body` so that it is validated while it is read. Raises if the key or headers break a rule."""
     body = screen_body(context, row.name, key, headers, body)
-    validator = await validator_for(context, row, deadline=deadline)
+    validator = await load_validator(context, row, deadline=deadline)
     if validator is None:
         return body
     validator.check_key_and_headers(key, headers)
@@ -68,7 +68,7 @@ async def validate_copy(
 ) -> bool:
     """Checks a copy's metadata, and returns whether its bytes must pass through `with_validation` too."""
     needs_screening = is_screened(context, row.name, key, headers)
-    validator = await validator_for(context, row, deadline=deadline)
+    validator = await load_validator(context, row, deadline=deadline)
     if validator is None:
         return needs_screening
     validator.check_key_and_headers(key, headers)

@@ -131,11 +131,11 @@ async def bucket_row(context: Context, bucket: str, *, deadline: float) -> Bucke
     """
     row = context.meta.view.bucket(bucket)
     if row is None or row.state is not BucketState.ACTIVE:
-        row = await fresh_bucket(context, bucket, deadline=deadline)
+        row = await read_current_bucket(context, bucket, deadline=deadline)
     return row
 
 
-async def fresh_bucket(context: Context, bucket: str, *, deadline: float) -> BucketRow:
+async def read_current_bucket(context: Context, bucket: str, *, deadline: float) -> BucketRow:
     """Reads the bucket's current row from the control group. Raises NotFound objects.no_such_bucket."""
     answer = await context.meta.read(GetBucket(name=bucket), deadline=deadline)
     if answer.bucket is None or answer.bucket.state is not BucketState.ACTIVE:
@@ -192,7 +192,7 @@ async def propose(
                 raise upgrade_pending_error() from error
             if error.code != "meta.bucket_stale":
                 raise
-            row = await fresh_bucket(context, row.name, deadline=deadline)
+            row = await read_current_bucket(context, row.name, deadline=deadline)
     raise Unavailable(
         "objects.bucket_changing", f"bucket {row.name} keeps being modified concurrently", hint="try again"
     )
@@ -241,7 +241,7 @@ def lock_for(context: Context, row: BucketRow, key: str, headers: ObjectHeaders)
     now, classes = context.clock.unix_ms(), retention_classes(context.meta.view, row)
     lock = lock_of(rule, headers.lock, now) if headers.origin is None else headers.lock or UNLOCKED
     return (
-        extend_retention(lock, classes.kept_until(classes.classes_of(key, headers.tags), now))
+        extend_retention(lock, classes.retention_end_ms(classes.classes_of(key, headers.tags), now))
         if classes.retentions
         else lock
     )

@@ -229,7 +229,7 @@ async def share_part(
     if upload.sealing or upload.checksum or headers.storage_class or is_screened(context, row.name, key, headers):
         return None
     size = source.range.end - source.range.start
-    await context.quotas.admit_part(row, size, deadline=deadline)
+    await context.quotas.require_room_for_part(row, size, deadline=deadline)
     etag = await _compute_etag(context, source)
     try:
         receipt = await propose(

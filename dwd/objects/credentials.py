@@ -20,7 +20,7 @@ from dwd.objects.access.principals import ROLE
 from dwd.objects.authentication import Credential
 from dwd.objects.iam import sessions
 from dwd.objects.iam.policies import PolicyReader
-from dwd.objects.iam.sessions import Session, invalid_token
+from dwd.objects.iam.sessions import Session, invalid_token_error
 from dwd.objects.revoked_links import is_revoked
 from dwd.objects.values import Caller
 from dwd.runtime.clock import SystemClock
@@ -110,7 +110,7 @@ class ControlCredentials:
     async def _load_session(self, access_key: str, token: str) -> Credential:
         token_key = self._view.access_key(sessions.sealing_key_of(token)).key
         if token_key is None or token_key.user != STS_USER:
-            raise invalid_token()
+            raise invalid_token_error()
         session = sessions.unseal(token, access_key, self._decrypt_secret(token_key))
         if token_key.standing is Standing.DISABLED:
             raise _build_revoked_error()

@@ -10,7 +10,7 @@ from dwd.base.formats.classification import CLASSIFICATION
 from dwd.base.formats.classification import VERSION as CLASSIFICATION_VERSION
 from dwd.base.ids import CONTROL_GROUP, stamp_ms
 from dwd.base.notifications import KIND as NOTIFICATION
-from dwd.base.notifications import OFFERED_BY_FEED, OUTBOX_VERSION, decode_rules, with_legacy_names
+from dwd.base.notifications import OFFERED_BY_FEED, OUTBOX_VERSION, decode_rules, to_legacy_rules
 from dwd.base.redaction import redact_text
 from dwd.base.replication import REPLICATION
 from dwd.base.strong_buckets import strong_unsupported_error
@@ -24,7 +24,7 @@ from dwd.objects.access.actions import Action
 from dwd.objects.authorisation import authorize_bucket
 from dwd.objects.context import Context, upgrade_pending_error
 from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS
-from dwd.objects.strong_settings import incompatible_setting
+from dwd.objects.strong_settings import find_incompatible_setting
 from dwd.objects.values import Caller
 
 MIGRATION = "migration"
@@ -120,9 +120,9 @@ async def store_document(
     require_control_version(context, _SINCE.get(kind, DOCUMENTS_VERSION))
     if kind == NOTIFICATION and context.meta.version(CONTROL_GROUP) < OUTBOX_VERSION:
         _require_feed_events(document)
-        document = with_legacy_names(document)
+        document = to_legacy_rules(document)
     federation, pact = context.meta.view.federation(), context.meta.view.strong_config(bucket)
-    if federation and pact and (setting := incompatible_setting(federation.charter, pact, {kind: document})):
+    if federation and pact and (setting := find_incompatible_setting(federation.charter, pact, {kind: document})):
         raise strong_unsupported_error(bucket, setting)
     previous, must_read_previous = replaces, replaces is None and is_serving()
     while True:  # until the deadline; the record must name the document that this change has really replaced

@@ -50,7 +50,7 @@ class DownloadPace:
         """Returns the state that a gateway worker sends to the daemon that reads for it."""
         return bytes([self.is_slow, self.span_bytes // PACED_BYTES_MIN])
 
-    def adopt(self, encoded: bytes) -> None:
+    def apply_encoded(self, encoded: bytes) -> None:
         """Applies the pace that a gateway worker sent.
 
         A worker starts out paced, so an unpaced read ignores the update unless the client is slow.

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from dwd.objects.context import Context
 from dwd.objects.core.lifecycle_actions import Due, VersionFacts
-from dwd.objects.core.lifecycle_actions import expiry as expiry_by
+from dwd.objects.core.lifecycle_actions import find_expiration as expiry_by
 from dwd.objects.core.lifecycle_rules import LIFECYCLE, decode_rules
 from dwd.objects.values import ObjectInfo
 
 
-def expiry(context: Context, info: ObjectInfo) -> Due | None:
+def compute_expiry(context: Context, info: ObjectInfo) -> Due | None:
     """Returns when the object expires. It uses this node's copy of the rules, which may be slightly stale, so that the
     response header costs no round trip.
     """

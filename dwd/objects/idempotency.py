@@ -7,7 +7,7 @@ from collections.abc import Awaitable
 
 from dwd.base.errors import DwError
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.core.idempotency import Once, receipt_of
+from dwd.meta.core.idempotency import Once, extract_earlier_receipt
 from dwd.meta.core.receipt import Receipt
 from dwd.objects.values import Caller
 
@@ -34,7 +34,7 @@ async def await_original_receipt(proposing: Awaitable[Receipt]) -> Receipt:
     try:
         return await proposing
     except DwError as error:
-        earlier = receipt_of(error)
+        earlier = extract_earlier_receipt(error)
         if earlier is None:
             raise
         return earlier

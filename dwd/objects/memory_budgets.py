@@ -120,11 +120,11 @@ class DownloadBudget:
     def has_spare(self, size: int) -> bool:
         return self.budget.free - size >= self.budget.limit // 2
 
-    def take_spare(self, size: int) -> Lease | None:
+    def reserve_spare(self, size: int) -> Lease | None:
         """Reserves memory for a slow client or a remote source. Returns None unless half of the budget stays free."""
         return self.budget.try_take(size) if self.has_spare(size) else None
 
-    async def take(self, size: int, *, line: Hashable) -> Lease | None:
+    async def reserve(self, size: int, *, line: Hashable) -> Lease | None:
         """Reserves memory for a range. Returns None if there is none: the caller then fetches NARROW_BYTES."""
         try:
             return await self.budget.take(size, deadline=self.budget.deadline_after(WAIT_SECONDS_MAX), line=line)

@@ -34,9 +34,9 @@ from dwd.objects.checksum_support import (
     require_storable,
     with_checksum,
 )
-from dwd.objects.completion import complete
+from dwd.objects.completion import assemble_parts
 from dwd.objects.consistency import begin_write, end_write, require_served
-from dwd.objects.content_checks import require_same_rules, validate_upload, validator_for
+from dwd.objects.content_checks import load_validator, require_same_rules, validate_upload
 from dwd.objects.context import Context, lock_for, propose
 from dwd.objects.core.checksums import (
     checksum_text,
@@ -97,7 +97,7 @@ async def create_upload(
     row = access.row
     headers = await admit(context, access, key, headers, acl, encryption, said=NOT_CREATING, deadline=deadline)
     require_served(context, caller, row)
-    validator = await validator_for(context, row, deadline=deadline)
+    validator = await load_validator(context, row, deadline=deadline)
     if validator is not None:
         validator.check_upload(key, headers, encryption)
     is_screened(context, bucket, key, headers)
@@ -148,10 +148,10 @@ async def put_part(
 ) -> PartInfo:
     """Stores one part. A missing upload fails before any data is stored. See `Uploads.put_part` for the errors."""
     row, pending = await prepare_part_upload(context, caller, bucket, key, upload_id, number, deadline=deadline)
-    await context.keys.load(object_encryption(pending.sealing).named_key)
+    await context.keys.prefetch_named_key(object_encryption(pending.sealing).named_key)
     unsealer = Unsealer(context.keys, row, key, pending.sealing, b"" if encryption is None else encryption.customer_key)
     part_encryption = _check_part_encryption(pending, encryption)
-    await context.quotas.admit_part(row, body.length or 0, deadline=deadline)
+    await context.quotas.require_room_for_part(row, body.length or 0, deadline=deadline)
     salt = new_stream_salt() if pending.sealing else b""
     headers = decode_headers(pending.headers)
     packer = partial(unsealer.packer, choose_compression_level(row, headers), salt)
@@ -241,7 +241,7 @@ async def complete_upload(
     if claim.customer_key or upload.checksum_kind is not None:  # as in S3, checksums need the key again
         check_customer_key(context.keys, row, key, pending.sealing, claim.customer_key)
     parts, claim = drop_unsupported_checksums(context, parts, claim)
-    assembled = await run_in_steps(complete(upload, parts, stored, claim))
+    assembled = await run_in_steps(assemble_parts(upload, parts, stored, claim))
     chosen, headers = [stored[part.number] for part in assembled.chosen], decode_headers(pending.headers)
     await _check_content(context, row, pending, chosen, claim.customer_key, deadline=deadline)
     receipt = await propose(
@@ -281,7 +281,7 @@ async def _check_content(
     context: Context, row: BucketRow, upload: UploadRow, parts: list[PartRow], customer_key: bytes, *, deadline: float
 ) -> None:
     """Runs the bucket's validation rules and content screening on the object that the parts would form."""
-    if (validator := await validator_for(context, row, deadline=deadline)) is not None:
+    if (validator := await load_validator(context, row, deadline=deadline)) is not None:
         size = sum(part.size for part in parts)
         await validate_upload(context, validator, row, upload, size, parts[0].number, deadline=deadline)
     await screen_edges(context, row, upload, parts, customer_key, deadline=deadline)

@@ -58,7 +58,7 @@ async def admit(
             context, at.row, encryption or bucket_encryption(at.row), headers.kms or KmsOptions()
         )
         if (encryption or bucket_encryption(at.row)).mode is EncryptionMode.NAMED_KEY:
-            await context.keys.load((encryption and encryption.named_key) or at.row.at_rest.named_key)
+            await context.keys.prefetch_named_key((encryption and encryption.named_key) or at.row.at_rest.named_key)
         headers = headers if kms == headers.kms else replace(headers, kms=kms)
     if at.rules is None and wish is None:
         return replace(headers, access="") if headers.access else headers
@@ -90,7 +90,7 @@ def _check_encryption_options(
 async def _apply_ownership(
     context: Context, access: BucketAccess, headers: ObjectHeaders, requested_acl: AclSpec | None, *, deadline: float
 ) -> ObjectHeaders:
-    rules = access.rules or await context.rules.of(access.row)
+    rules = access.rules or await context.rules.load_rules(access.row)
     if rules.ownership is Ownership.ENFORCED and (
         requested_acl is None or _is_redundant_acl(requested_acl, access.caller, rules.owner)
     ):

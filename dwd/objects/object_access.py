@@ -37,7 +37,7 @@ async def get_object_acl(
     query = HeadObject(bucket=bucket, key=key, version=name)
     answer = await read_at_consistency_level(context, access, key, query.version, query, deadline=deadline)
     row = access.authorize_object(Action.GET_OBJECT_ACL, key, answer, version=version)
-    rules = await context.rules.of(access.row)
+    rules = await context.rules.load_rules(access.row)
     enforced = rules.ownership is Ownership.ENFORCED
     object_rules = decode_object("" if enforced else decode_headers(row.headers).access, rules.owner)
     return OwnedAcl(owner=object_rules.owner, acl=object_rules.acl)
@@ -51,7 +51,7 @@ async def set_acl(
     query = HeadObject(bucket=bucket, key=key, version=name)
     answer = await read_at_consistency_level(context, access, key, query.version, query, deadline=deadline)
     row = access.authorize_object(Action.PUT_OBJECT_ACL, key, answer, version=version)
-    rules = await context.rules.of(access.row)
+    rules = await context.rules.load_rules(access.row)
     if rules.ownership is Ownership.ENFORCED and is_owner_full_control(wish, rules.owner):
         return  # already in effect; clients that copy ACLs with objects send this
     owner = decode_object(decode_headers(row.headers).access, rules.owner).owner
@@ -88,7 +88,7 @@ async def explain(
         policies = [caller.rights.attached, *caller.rights.limits] if caller.rights else []
     else:
         row, headers = await bucket_row(context, bucket, deadline=deadline), None
-        access = BucketAccess(row=row, caller=caller, rules=await context.rules.of(row))
+        access = BucketAccess(row=row, caller=caller, rules=await context.rules.load_rules(row))
         if action.on_objects:
             query = HeadObject(bucket=bucket, key=key, version=latest_version(row))
             stored = (await context.meta.read(query, deadline=deadline)).object

@@ -30,7 +30,7 @@ from dwd.meta.core.control.commands import NO_QUOTA, Holder, Quota
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.rows import Room, Usage
 from dwd.meta.core.tx import INTEGER_MAX
-from dwd.meta.usage import buckets_of, conflict_bytes_in, group_buckets_by_shard, usage_in
+from dwd.meta.usage import conflict_bytes_in, group_buckets_by_shard, list_user_buckets, usage_in
 
 FRESH_SECONDS = 1.0
 LOOK_SECONDS = 5.0
@@ -122,7 +122,7 @@ class Quotas:
         explanation = f"conflict records use {size} bytes, which an operator can free with `dwctl geo conflict resolve`"
         return PermissionDenied(error.code, f"{error.message}; {explanation}", hint=error.hint)
 
-    async def admit_part(self, row: BucketRow, size: int, *, deadline: float) -> None:
+    async def require_room_for_part(self, row: BucketRow, size: int, *, deadline: float) -> None:
         """Raises PermissionDenied meta.quota_exceeded where unfinished uploads leave no space for a part."""
         for holder, name in ((Holder.BUCKET, row.name), (Holder.USER, row.owner)):
             limits = (self._meta.view.quota(holder, name).bytes, self._meta.view.federation_quota(holder, name).bytes)
@@ -171,7 +171,7 @@ class Quotas:
             except DwError:
                 return cached.held.get(group, {})
 
-        buckets = [name] if holder is Holder.BUCKET else await buckets_of(self._meta, name)
+        buckets = [name] if holder is Holder.BUCKET else await list_user_buckets(self._meta, name)
         buckets_by_shard = group_buckets_by_shard(self._meta, buckets)
         answers, conflicts = await asyncio.gather(
             asyncio.gather(*(read_shard_usage(group, names) for group, names in buckets_by_shard.items())),

@@ -128,7 +128,7 @@ async def open_object(
     if part_number is not None and part is None:
         raise InvalidArgument("objects.no_such_part", f"{bucket}/{key} has no part {part_number}")
     if row.sealing:
-        await context.keys.load(object_encryption(row.sealing).named_key)
+        await context.keys.prefetch_named_key(object_encryption(row.sealing).named_key)
     unsealer = Unsealer(context.keys, access.row, key, row.sealing, customer_key)
     status = await read_replication_status(context, row, deadline=deadline)
     if part is None:
@@ -382,7 +382,7 @@ class Reader:
                 if is_fatal or self._context.clock.monotonic() + pause >= deadline:
                     raise
             await asyncio.sleep(pause)
-            pause = backoff.doubled(pause, AGAIN_SECONDS_MIN, AGAIN_SECONDS_MAX)
+            pause = backoff.double_pause(pause, AGAIN_SECONDS_MIN, AGAIN_SECONDS_MAX)
 
     def _compute_step_deadline(self) -> float:
         return self._context.clock.monotonic() + STEP_SECONDS

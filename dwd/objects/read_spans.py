@@ -115,11 +115,11 @@ class SpanQueue:
         tier = profile if self._pace is not None and is_remote_tier(profile) else ""
         widest = held.tier_span_bytes(tier) if tier else BLOCK_BYTES
         if self._pace is not None and self._pace.span_bytes:
-            lease = held.take_spare(min(widest, TIERED_BYTES)) if tier else None
+            lease = held.reserve_spare(min(widest, TIERED_BYTES)) if tier else None
             length = self._compute_span_length(placed, lease.size if lease else self._pace.span_bytes)
         else:
             length = self._compute_span_length(placed, min(widest, held.span_bytes()))
-            if length > NARROW_BYTES and (lease := await held.take(length, line=self)) is None:
+            if length > NARROW_BYTES and (lease := await held.reserve(length, line=self)) is None:
                 length = NARROW_BYTES
         self.spans.append(span := Span(placed, self.position, length, lease, tier))
         self.position += length
@@ -163,11 +163,13 @@ async def read_remote_spans(
     position, pace = wanted.start, claim_pace()
     async with aclosing(_RemoteBlocks(source, wanted.end, unsealer, held, pace)) as blocks:
         while position < wanted.end:
-            pieces, lease = await blocks.take(position)
+            pieces, lease = await blocks.read_block(position)
             try:
                 if not (size := len(pieces[0])):
                     return
-                lease = lease or (held.take_spare(size) if pace and pace.is_slow else await held.take(size, line=None))
+                lease = lease or (
+                    held.reserve_spare(size) if pace and pace.is_slow else await held.reserve(size, line=None)
+                )
                 if lease is None:
                     pieces = [bytes(pieces[0][:REMOTE_KEPT_BYTES])]
                 else:
@@ -197,11 +199,11 @@ class _RemoteBlocks:
         self._source, self._end, self._unsealer, self._held = source, end, unsealer, held
         self._find_end = source.find_block_end if isinstance(source, KnowsBlocks) else lambda _: None
         self._window, self._ahead = RequestWindow(most=REMOTE_SPANS_MAX), deque[_BlockAhead]()
-        self._tasks = Tasks("read ahead", lambda _name, _error: None)  # `take` raises the error for that block
+        self._tasks = Tasks("read ahead", lambda _name, _error: None)  # `read_block` raises the error for that block
         self._pace = pace or DownloadPace()
         self._pace.on_change = self._cancel_prefetches
 
-    async def take(self, position: int) -> tuple[list[Buffer], Lease | None]:
+    async def read_block(self, position: int) -> tuple[list[Buffer], Lease | None]:
         """Returns the bytes from `position` to the end of the block, and their memory lease if one is held."""
         if self._ahead and self._ahead[0].start != position:
             self._cancel_prefetches()
@@ -222,7 +224,7 @@ class _RemoteBlocks:
 
     def _start_prefetches(self, start: int) -> None:
         while start < self._end and len(self._ahead) < self._window.size and not self._pace.is_slow:
-            if (end := self._find_end(start)) is None or (lease := self._held.take_spare(end - start)) is None:
+            if (end := self._find_end(start)) is None or (lease := self._held.reserve_spare(end - start)) is None:
                 return
             self._ahead.append(_BlockAhead(start, end, lease, self._tasks.spawn(self._fetch(start), name="block")))
             start = end

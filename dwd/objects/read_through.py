@@ -92,10 +92,10 @@ async def read_through(
     source = await find_remote(context, federation, settings, row, key, version, writing=False, deadline=deadline)
     if source is None:
         return await context.meta.read(query, deadline=deadline)  # the version may have arrived meanwhile
-    return await remote_answer(source, row, key, version, query)
+    return await answer_from_remote(source, row, key, version, query)
 
 
-async def remote_answer(loan: RemoteSource, row: BucketRow, key: str, version: int, query: Query[A]) -> A:
+async def answer_from_remote(loan: RemoteSource, row: BucketRow, key: str, version: int, query: Query[A]) -> A:
     """Answers one of the queries that `read_through` accepts from the remote source `loan`."""
     content, inline = await loan.describe()
     object_row = remote_row(row.name, key, CURRENT if version == CURRENT else loan.name, content, inline)

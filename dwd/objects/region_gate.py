@@ -12,7 +12,7 @@ from typing import TypeVar
 from dwd.base.clock import Clock
 from dwd.base.errors import OutcomeUnknown, Unavailable
 from dwd.base.frozen import frozen
-from dwd.base.regions import REGION_CLOSED, region_closed
+from dwd.base.regions import REGION_CLOSED, region_closed_error
 from dwd.meta.view import ControlView
 from dwd.objects.regions_port import DRAFTED_FIELD, Lease
 
@@ -44,12 +44,12 @@ class RegionGate:
         if (federation := self.view.federation()) is not None:
             self.require_lease()
             if not federation.own.takes_writes and not federation.is_switching():
-                raise region_closed(federation.why_closed())
+                raise region_closed_error(federation.why_closed())
 
     def require_lease(self) -> None:
         """Checks the region's write lease. Call it before acknowledging a retry of an earlier write."""
         if why := self._explain_lapsed_lease():
-            raise region_closed(why)
+            raise region_closed_error(why)
 
     async def await_open(self, *, deadline: float) -> None:
         """Waits for a planned failover to end."""
@@ -75,7 +75,7 @@ class RegionGate:
         self.require_open()
         while (federation := self.view.federation()) is not None and not federation.own.takes_writes:
             if self.clock.monotonic() >= until:
-                raise region_closed(federation.why_closed())
+                raise region_closed_error(federation.why_closed())
             await asyncio.sleep(LOOK_SECONDS)
             self.require_open()
 

@@ -29,7 +29,7 @@ from dwd.runtime.concurrency import for_each_concurrent
 DISKS_SECONDS = 3.0
 
 
-async def destinations(context: Context, caller: Caller, bucket: str, *, deadline: float) -> tuple[Rule, ...]:
+async def get_destinations(context: Context, caller: Caller, bucket: str, *, deadline: float) -> tuple[Rule, ...]:
     """Returns the bucket's replication rules for other regions. A region without rules gets a match-all rule."""
     settings = decode_replication(await get_document(context, caller, bucket, REPLICATION, deadline=deadline))
     federation = context.meta.view.federation()
@@ -55,7 +55,7 @@ async def set_destinations(
             "geo.no_federation", "replication requires a federation of regions, and this cluster is not in one"
         )
     before = decode_replication(await read_document(context, row.name, REPLICATION, deadline=deadline))
-    if not before.holds_all(federation.own):  # else objects would move to a region that was left out on purpose
+    if not before.is_full_replica(federation.own):  # else objects would move to a region that was left out on purpose
         raise wrong_region_error(federation, before, bucket)
     if not rules and not before.regions:
         return  # there is no configuration to delete
@@ -80,7 +80,9 @@ async def refuse_stale_copies(
     if stamp_ms(Stamp(context.meta.view.shared_bucket_id(bucket))) + RECENT_MS > context.clock.unix_ms():
         return
     for region in (
-        member for member in federation.charter.members() if after.holds(member) and not before.holds(member)
+        member
+        for member in federation.charter.members()
+        if after.is_stored_in(member) and not before.is_stored_in(member)
     ):
         try:
             finding = (
@@ -109,13 +111,15 @@ async def refuse_old_disks(context: Context, federation: Federation, before: Rep
     A region on outdated disks catches up only from regions that hold the bucket. A missing response does not block the
     change, so that a lost region can be removed.
     """
-    holders = list(filter(before.holds, federation.charter.members()))
+    holders = list(filter(before.is_stored_in, federation.charter.members()))
     leaving = [
         region
         for region in holders
-        if not after.holds(region) or (before.holds_all(region) and not after.holds_all(region))
+        if not after.is_stored_in(region) or (before.is_full_replica(region) and not after.is_full_replica(region))
     ]
-    pairs = [(region, source) for region in filter(after.holds, holders) for source in leaving if region != source]
+    pairs = [
+        (region, source) for region in filter(after.is_stored_in, holders) for source in leaving if region != source
+    ]
     if not pairs:
         return
     disks, reasons = require_port(context.regions.disks), list[str]()
@@ -143,7 +147,7 @@ def serving_url(context: Context, bucket: str) -> str:
         for region in federation.charter.rank_failover_targets(federation.own)
         if not strong_config or region.number in strong_config.holders
     ]
-    return next((region.s3_url for region in fallbacks if region.s3_url and settings.holds_all(region)), "")
+    return next((region.s3_url for region in fallbacks if region.s3_url and settings.is_full_replica(region)), "")
 
 
 def validate_data_regions(federation: Federation, names: Iterable[str]) -> tuple[str, ...]:
@@ -185,7 +189,7 @@ def _derive_status(
         return ReplicationStatus.PENDING  # it has no entry yet, or was replaced a moment ago
     if region_of(answer.dot) != federation.own.number:
         return ReplicationStatus.REPLICA
-    if answer.filters != tuple(fingerprint(settings.filters(region)) for region in settings.peers(federation)):
+    if answer.filters != tuple(fingerprint(settings.encode_filters(region)) for region in settings.peers(federation)):
         return ReplicationStatus.PENDING  # the shard still uses older rules
     peers = {region.number for region in settings.peers(federation)} - set(answer.left_out)
     if not peers:

@@ -14,7 +14,7 @@ from dwd.meta.core.control.documents import VERSIONING
 from dwd.objects.core.lifecycle_rules import LIFECYCLE, decode_rules
 
 
-def incompatible_setting(charter: FederationConfig, pact: Pact, documents: Mapping[str, bytes]) -> str:
+def find_incompatible_setting(charter: FederationConfig, pact: Pact, documents: Mapping[str, bytes]) -> str:
     """Names a setting in `documents` that conflicts with strong consistency, or returns an empty string.
 
     `pact` is the bucket's cross-region consensus configuration.
@@ -24,6 +24,6 @@ def incompatible_setting(charter: FederationConfig, pact: Pact, documents: Mappi
     if any(rule.enabled and rule.expires for rule in decode_rules(documents.get(LIFECYCLE, b"")).rules):
         return "lifecycle rules that expire objects"
     settings = decode_replication(documents.get(REPLICATION, b""))
-    if not all(settings.holds_all(region) for region in charter.members() if region.number in pact.holders):
+    if not all(settings.is_full_replica(region) for region in charter.members() if region.number in pact.holders):
         return "excluding a voting region, entirely or through rules"
     return ""

@@ -136,7 +136,7 @@ class Upload:
 
     async def run(self, body: Body) -> Stored:
         """Stores the whole body. On failure, discards the written blocks and reraises."""
-        self._context.meta.disk_shortages.admit_upload(self._row.name, self._key)
+        self._context.meta.disk_shortages.check_upload(self._row.name, self._key)
         if body.length is not None and body.length <= self._inline_bytes_max:
             return await self._read_inline(body)
         self._is_small = body.length is not None and body.length <= SMALL_UPLOAD_BYTES

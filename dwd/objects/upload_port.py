@@ -90,7 +90,7 @@ class Uploads(Protocol):
         """Stores one part. `encryption`, if given, must match the upload's.
 
         Raises InvalidArgument objects.invalid_part or objects.part_encryption, and NotFound objects.no_such_upload.
-        Also raises the SSE-C errors of `Objects.open` and the errors of `Quotas.admit_part`.
+        Also raises the SSE-C errors of `Objects.open` and the errors of `Quotas.require_room_for_part`.
         """
         ...
 

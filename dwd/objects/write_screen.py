@@ -130,7 +130,7 @@ async def read_part(
         raise NotFound("objects.no_such_upload", f"the upload of {bucket.name}/{upload.key} was completed or aborted")
     if offset >= answer.object.size:
         return b""
-    await context.keys.load(object_encryption(upload.sealing).named_key)
+    await context.keys.prefetch_named_key(object_encryption(upload.sealing).named_key)
     unsealer = Unsealer(context.keys, bucket, upload.key, upload.sealing, customer_key)
     span = ByteRange(start=offset, end=min(offset + length, answer.object.size))
     async with aclosing(Reader(context, answer.object, answer, span, unsealer).chunks()) as chunks:

@@ -27,7 +27,7 @@ class Destination:
     """The last pause. The worker sets it to 0 after a success."""
 
     def back_off(self, now: float, first: float, longest: float) -> None:
-        self.pause_seconds = backoff.doubled(self.pause_seconds, first, longest)
+        self.pause_seconds = backoff.double_pause(self.pause_seconds, first, longest)
         self.due = now + self.pause_seconds
 
     def cancel(self) -> None:

@@ -58,7 +58,7 @@ class Notifier:
             _log.warning("cannot notify the supervisor", error=str(error))
 
 
-def notifier_from(environment: Mapping[str, str], *, greet: Callable[[], None] | None = None) -> Notifier:
+def create_notifier(environment: Mapping[str, str], *, greet: Callable[[], None] | None = None) -> Notifier:
     """Creates a notifier from NOTIFY_SOCKET, WATCHDOG_USEC and WATCHDOG_PID."""
     watched_pid = environment.get("WATCHDOG_PID", "")
     microseconds = environment.get("WATCHDOG_USEC", "")

@@ -1,6 +1,6 @@
 """Implements inactivity timeouts, so that a transfer over a slow link can finish.
 
-The code that moves bytes calls `note_progress`. Every watch around it sees that, also across the tasks and
+The code that moves bytes calls `record_progress`. Every watch around it sees that, also across the tasks and
 `asyncio.to_thread` calls that were started inside the watch.
 """
 
@@ -27,7 +27,7 @@ class ProgressWatch:
 _WATCHES: ContextVar[tuple[ProgressWatch, ...]] = ContextVar("progress watches", default=())
 
 
-def note_progress() -> None:
+def record_progress() -> None:
     for watch in _WATCHES.get():
         watch.moved_at = watch.now()
 

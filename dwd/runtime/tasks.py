@@ -59,7 +59,7 @@ class Tasks:
         task.add_done_callback(self._on_task_done)
         return task
 
-    def spawn_around(self, coro: Coroutine[Any, Any, T], inner: Coroutine[Any, Any, object], *, name: str) -> None:
+    def spawn_wrapper(self, coro: Coroutine[Any, Any, T], inner: Coroutine[Any, Any, object], *, name: str) -> None:
         """Starts `coro`, a wrapper that awaits `inner`. Closes `inner` if `coro` is rejected or canceled early."""
         try:
             self.spawn(coro, name=name).add_done_callback(lambda _: inner.close())

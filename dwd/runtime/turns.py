@@ -28,7 +28,7 @@ async def run_in_steps(work: Generator[None, None, Result]) -> Result:
             except StopIteration as done:
                 result: Result = done.value
                 return result
-            async with _loop_local.turn():
+            async with _loop_local.get_lock():
                 for _ in range(TURNS_FOR_OTHERS):
                     await asyncio.sleep(0)
     finally:
@@ -42,7 +42,7 @@ class _LoopLocal(threading.local):
         self._loop: asyncio.AbstractEventLoop | None = None
         self._turn = asyncio.Lock()
 
-    def turn(self) -> asyncio.Lock:
+    def get_lock(self) -> asyncio.Lock:
         loop = asyncio.get_running_loop()
         if self._loop is not loop:
             self._loop, self._turn = loop, asyncio.Lock()

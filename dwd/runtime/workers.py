@@ -224,7 +224,7 @@ class WorkerRunner:
 
     def _backoff_seconds(self, failures_in_row: int) -> float:
         full = backoff.exponential(failures_in_row - 1, BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX)
-        return backoff.jittered(full, self._rng)
+        return backoff.add_jitter(full, self._rng)
 
     async def _wait_while_paused(self, run: _Run) -> None:
         while run.paused:

@@ -65,7 +65,7 @@ def after_power_loss(inode: Inode, rng: Rng) -> bytearray:
     """Returns the durable content plus, at random, none, all, a prefix or a subset of the unsynced sectors."""
     content = bytearray(inode.durable)
     mode = rng.below(4)
-    pieces = [piece for change in inode.unsynced for piece in sectors(change)]
+    pieces = [piece for change in inode.unsynced for piece in split_into_sectors(change)]
     if mode == 0:
         return content
     if mode == 2:
@@ -76,7 +76,7 @@ def after_power_loss(inode: Inode, rng: Rng) -> bytearray:
     return content
 
 
-def sectors(change: Write | Resize) -> Sequence[Write | Resize]:
+def split_into_sectors(change: Write | Resize) -> Sequence[Write | Resize]:
     if isinstance(change, Resize):
         return [change]
     pieces: list[Write] = []

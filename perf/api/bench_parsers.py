@@ -16,21 +16,21 @@ from collections.abc import Callable, Generator, Iterator
 from contextlib import suppress
 from typing import Any
 
-from dwd.api.s3.core.batch_delete import Outcome, batch_document, read_batch
+from dwd.api.s3.core.batch_delete import Outcome, read_batch, render_delete_result
 from dwd.api.s3.core.chunked import CHUNK_BYTES_MEAN, CHUNKS_AHEAD, ChunkedDecoder
 from dwd.api.s3.core.conditions import parse_etags
 from dwd.api.s3.core.head import parse_head
-from dwd.api.s3.core.listing import list_document, read_list_query
+from dwd.api.s3.core.listing import read_list_query, render_object_listing
 from dwd.api.s3.core.object_headers import read_object_headers
 from dwd.api.s3.core.ranges import parse_range
-from dwd.api.s3.core.sigv4 import canonical_tail, read_claim
+from dwd.api.s3.core.sigv4 import build_canonical_tail, read_claim
 from dwd.api.s3.core.uploads import read_completion
 from dwd.base.errors import DwError
 from dwd.base.ids import Stamp
 from dwd.base.units import MIB
 from dwd.base.validation.json_read import read_json
 from dwd.base.validation.json_schema.schema import read_schema
-from dwd.base.validation.paths import is_plain_path, stays_below
+from dwd.base.validation.paths import is_plain_path, stays_below_root
 from dwd.base.work import finish
 from dwd.meta import codec
 from dwd.meta.core.shard.queries import ListAnswer
@@ -39,9 +39,9 @@ from dwd.objects.access.actions import Action
 from dwd.objects.access.context import VALUE_CHARS_MAX
 from dwd.objects.access.decide import BucketRules, Request, decide
 from dwd.objects.access.document import read_policy
-from dwd.objects.access.facts import RequestFacts, context_of
+from dwd.objects.access.facts import RequestFacts, build_condition_context
 from dwd.objects.access.principals import ANONYMOUS
-from dwd.objects.completion import complete
+from dwd.objects.completion import assemble_parts
 from dwd.objects.s3protocol.dates import parse_http_date
 from dwd.objects.s3protocol.encoded_words import encode_header_text
 from dwd.objects.s3protocol.signing import canonical_query
@@ -73,7 +73,7 @@ def documents() -> Iterator[Case]:
         ),
     )
     yield "batch delete of 1,000 keys", lambda: read_batch(f"<Delete>{deleted}</Delete>".encode())
-    yield "its answer, all markup", lambda: batch_document([Outcome(key="&" * 1_024)] * 1_000, quiet=False)
+    yield "its answer, all markup", lambda: render_delete_result([Outcome(key="&" * 1_024)] * 1_000, quiet=False)
     yield (
         "completion of 10,000 parts",
         lambda: read_completion(f"<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>".encode()),
@@ -81,7 +81,7 @@ def documents() -> Iterator[Case]:
     for form, query in (("plain", {}), ("url", {"encoding-type": "url"})):
         yield (
             f"listing of 1,000 long names, {form}",
-            lambda query=query: list_document(read_list_query("bkt", query, version=1), page(), "u"),
+            lambda query=query: render_object_listing(read_list_query("bkt", query, version=1), page(), "u"),
         )
 
 
@@ -117,7 +117,7 @@ def heads() -> Iterator[Case]:
 
     def signature() -> None:
         head = parse_head("GET", "/bkt", given)
-        canonical_tail(head, read_claim(head, now_seconds=1_704_067_200, region="us-east-1"))
+        build_canonical_tail(head, read_claim(head, now_seconds=1_704_067_200, region="us-east-1"))
 
     yield "64 KiB of signed headers", signature
     twice = {**given, "authorization": claim.format("host;" * 2_900)}
@@ -171,7 +171,7 @@ def metadata() -> Iterator[Case]:
         checksum_kind=ChecksumKind.CRC64NVME,
         checksum_composite=False,
     )
-    yield "10,000 parts into one object", lambda: complete(upload, asked, stored, NO_CLAIM)
+    yield "10,000 parts into one object", lambda: assemble_parts(upload, asked, stored, NO_CLAIM)
     row = ObjectRow(
         bucket="b",
         key="é" * 512,
@@ -220,7 +220,7 @@ def decision(document: bytes) -> Callable[[], Any]:
         Request(
             action=Action.GET_OBJECT,
             principal=ANONYMOUS,
-            context=context_of(facts, ANONYMOUS, "ann"),
+            context=build_condition_context(facts, ANONYMOUS, "ann"),
             bucket="data",
             key="x",
         ),
@@ -255,7 +255,7 @@ def content() -> Iterator[Case]:
     yield "a schema of 900 patterns", lambda: read_schema(patterns)
     yield "a schema too large to use", lambda: read_schema({"pattern": "((a{0,30}){0,30}){0,30}"})
     yield "a path that is encoded without end", lambda: is_plain_path("%" + "25" * 500 + "41")
-    yield "a path of 1,000 dots", lambda: stays_below("../" * 340)
+    yield "a path of 1,000 dots", lambda: stays_below_root("../" * 340)
 
 
 def measured(case: Callable[[], Any]) -> tuple[float, float]:

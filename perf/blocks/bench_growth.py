@@ -85,7 +85,9 @@ class Node:
     def fill(self) -> None:
         root = self._folder.root
         try:
-            document = dev.up(self._folder, nodes=1, devices=DEVICES, profile="replica-2", report=lambda _: None)
+            document = dev.start_cluster(
+                self._folder, nodes=1, devices=DEVICES, profile="replica-2", report=lambda _: None
+            )
             cluster = Cluster(root, document)
             cluster.make_bucket("growth")
             cluster.load("growth", "put", OBJECT_BYTES, concurrency=48, seconds=TIMEOUT_SECONDS, count=self._count)
@@ -137,7 +139,7 @@ class Node:
         ):
             try:
                 self._wait(daemon, lambda: log.read_text().count("device opened") >= DEVICES)
-                self._wait(daemon, lambda: dev.status_of(self._admin, "/health/ready") == 200)
+                self._wait(daemon, lambda: dev.fetch_http_status(self._admin, "/health/ready") == 200)
                 yield daemon
             finally:
                 daemon.terminate()

@@ -31,7 +31,7 @@ import apsw
 from rich.console import Console
 from rich.table import Table
 
-from dwctl.commands.blocks.heal import ask_status
+from dwctl.commands.blocks.heal import fetch_heal_status
 from dwctl.context import read_cluster
 from dwctl.dev.layout import DevFolder
 from dwctl.dev.processes import live_pid
@@ -241,7 +241,7 @@ def wait_whole(client: AdminClient, cluster: Cluster, least: int, began: float, 
         used[now] = read_cpu_seconds([pid for name in cluster.names if (pid := live_pid(folder, name))])
         with contextlib.suppress(DwError, apsw.BusyError):  # a node that comes or goes: asked again
             written = sum(size for _, _, size in repairs(ledgers, began))
-            if written >= least and is_whole(ask_status(client), clients=clients):
+            if written >= least and is_whole(fetch_heal_status(client), clients=clients):
                 break
         time.sleep(LOOK_SECONDS)
     else:

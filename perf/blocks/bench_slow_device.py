@@ -43,7 +43,7 @@ def main(arguments: Iterable[str] | None = None) -> None:
     rules = folder / "faults.json"
     cluster = None
     try:
-        document = dev.up(
+        document = dev.start_cluster(
             DevFolder(root=folder / "dwd"),
             nodes=6,
             profile="rs-4-2",

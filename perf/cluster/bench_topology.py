@@ -19,7 +19,7 @@ from dwd.blocks.placement.core.placement import plan_layout
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView, layout_devices
 from dwd.cluster.decommission.core.facts import GroupFacts, Space
-from dwd.cluster.failover.core.preflight import preflight
+from dwd.cluster.failover.core.preflight import run_preflight_checks
 from dwd.cluster.survival.core.goals import BucketGoal, GoalChecker
 from dwd.cluster.survival.core.snapshot import BlockCounts, SurvivalSnapshot
 from dwd.meta.core.control.queries import Topology
@@ -97,7 +97,7 @@ def measure(nodes: int) -> str:
     zone = {row.node for row in picture.topology.nodes if row.domain.zone == "z0"}
     tree = seconds(lambda: tree_reply(picture, "device").SerializeToString())
     verdict = seconds(lambda: GoalChecker(picture).check_goal(aim))
-    proof = seconds(lambda: preflight(picture, zone, {policy: "b"}))
+    proof = seconds(lambda: run_preflight_checks(picture, zone, {policy: "b"}))
     return f"{nodes:>6,} {picture.in_use[0].partitions:>11,} {tree:>7.3f} {verdict:>7.3f} {proof:>11.3f}"
 
 

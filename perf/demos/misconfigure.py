@@ -56,7 +56,7 @@ def _restart(folder: DevFolder, name: str, command: Sequence[str]) -> None:
     plan = load_plan(folder)
     processes.stop(folder, [name])
     processes.start(folder, name, command)
-    cluster.wait_ready(folder, [cluster.select(folder, plan, name)], lambda _: None, shards=plan.shards)
+    cluster.wait_ready(folder, [cluster.select_node(folder, plan, name)], lambda _: None, shards=plan.shards)
     cluster.write_cluster(folder, plan)
 
 

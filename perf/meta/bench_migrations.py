@@ -59,7 +59,12 @@ def finished_walk(cluster: Cluster) -> LedgerRow | None:
     (path,) = shard_directory(cluster.folder, cluster.names[0]).rglob("state.db")
     with closing(apsw.Connection(str(path), flags=apsw.SQLITE_OPEN_READONLY)) as connection:
         return next(
-            (row for row in applied_table.rows(SqliteTx(connection)) if row.rows and row.is_done(backward=False)), None
+            (
+                row
+                for row in applied_table.list_applied(SqliteTx(connection))
+                if row.rows and row.is_done(backward=False)
+            ),
+            None,
         )
 
 

@@ -19,7 +19,7 @@ from dwd.base.work import finish
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import BucketRules, Request, decide
 from dwd.objects.access.document import read_policy
-from dwd.objects.access.facts import RequestFacts, context_of
+from dwd.objects.access.facts import RequestFacts, build_condition_context
 from dwd.objects.access.principals import Principal
 
 STATEMENTS = 100
@@ -58,7 +58,7 @@ def microseconds(statements: list[dict[str, object]]) -> float:
         request = Request(
             action=Action.GET_OBJECT,
             principal=ASKING,
-            context=context_of(FACTS, ASKING, rules.owner),
+            context=build_condition_context(FACTS, ASKING, rules.owner),
             bucket="data",
             key="team99/report",
         )

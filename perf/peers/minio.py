@@ -14,7 +14,7 @@ import time
 from collections.abc import Mapping
 from pathlib import Path
 
-from dwctl.dev.tls import self_signed
+from dwctl.dev.tls import create_self_signed_certificate
 from perf.harness.aims import MINIO
 from perf.harness.consensus_system import free_ports
 from perf.peers.s3_server import ACCESS_KEY, SECRET_KEY, Peer
@@ -44,7 +44,7 @@ def enter_namespace() -> None:
 def write_certificates(folder: Path, address: str) -> Path:
     """Fills a folder for `--certs-dir`, and returns the certificate that clients must trust."""
     (folder / "CAs").mkdir(parents=True)
-    key, certificate = self_signed(address)
+    key, certificate = create_self_signed_certificate(address)
     for name, text in (("CAs/own.crt", certificate), ("public.crt", certificate), ("private.key", key)):
         (folder / name).write_text(text)
     return folder / "public.crt"

@@ -18,7 +18,7 @@ from dwctl.context import read_cluster
 from dwctl.dev import processes
 from dwctl.dev.layout import DevFolder
 from dwctl.session import as_document, cluster_status, connected
-from dwctl.upgrades.discovery import upgrade_status
+from dwctl.upgrades.discovery import fetch_upgrade_status
 from dwd.base.slo.objectives import RequestClass
 from perf.harness.cluster import DWCTL, Cluster, dwctl
 from perf.upgrade import wheels
@@ -106,7 +106,7 @@ class Lab:
         """Kills a node at once, and does not wait until it serves. dwctl starts more slowly than some stages pass."""
         folder = DevFolder(root=self.folder)
         processes.signal_node(folder, name, signal.SIGKILL)
-        processes.wait_gone(folder, [name], processes.STOP_SECONDS)
+        processes.wait_for_exit(folder, [name], processes.STOP_SECONDS)
         processes.start(folder, name)
 
     def activate(self, name: str, release: str, *options: str, check: bool = True) -> subprocess.CompletedProcess[str]:
@@ -134,7 +134,7 @@ class Lab:
 
     def upgrade(self) -> dict[str, Any]:
         with connected(read_cluster(self.folder / "cluster.json")) as client:
-            return as_document(upgrade_status(client))
+            return as_document(fetch_upgrade_status(client))
 
     def releases(self) -> dict[str, str]:
         """Returns what each node runs. It is empty for one that does not answer."""

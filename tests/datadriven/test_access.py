@@ -23,7 +23,7 @@ from dwd.objects.access.acl import Canned, canned_acl
 from dwd.objects.access.actions import match_actions
 from dwd.objects.access.decide import BucketRules, ObjectRules, Request, decide
 from dwd.objects.access.document import read_policy
-from dwd.objects.access.facts import RequestFacts, context_of, existing_tag_keys
+from dwd.objects.access.facts import RequestFacts, build_condition_context, existing_tag_keys
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.principals import Principal
 from dwd.objects.access.public import PublicAccessBlock, is_public_policy
@@ -114,7 +114,7 @@ class Scenario:
         found, tags = self.objects.get(key or "", (None, {}))
         principal = principal_of(who)
         said = {**existing_tag_keys(tags), **said_of(more)}
-        context = context_of(facts_of(more), principal, self.rules.owner, said)
+        context = build_condition_context(facts_of(more), principal, self.rules.owner, said)
         (wanted,) = match_actions(f"s3:{action}")
         request = Request(action=wanted, principal=principal, context=context, bucket=self.bucket, key=key, found=found)
         return str(decide(request, self.rules))

@@ -22,7 +22,7 @@ import pytest
 import dwctl
 from dwctl import tables
 from dwctl.cmdline import tree
-from dwd.base.help_pages import page_of
+from dwd.base.help_pages import build_help_page
 from dwd.base.help_text import help_text
 from tests.support.cli import schemas
 from tests.support.cli.lines import Line, lines
@@ -71,7 +71,9 @@ def played(line: Line, columns: int) -> str:
 
 def test_every_help_is_as_it_is_kept(rewrite: bool) -> None:
     """A paragraph that is kept already, like the common options, stands there only by its first line."""
-    pages = [page_of(name, command) for name, command in (("dwctl", root()), *tree.commands(root(), "dwctl"))]
+    pages = [
+        build_help_page(name, command) for name, command in (("dwctl", root()), *tree.walk_commands(root(), "dwctl"))
+    ]
     seen: set[str] = set()
     for columns in (80, 200):
         kept = []

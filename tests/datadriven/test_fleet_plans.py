@@ -25,7 +25,7 @@ from dwd.cluster.decommission.core.facts import Facts, GroupFacts, Space
 from dwd.meta.core.absences import AbsenceKind, key_of
 from dwd.meta.core.control.rows import Domain, Liveness, NodeRow, NodeStanding, SettingRow
 from dwd.meta.core.membership import choose_members
-from dwd.meta.core.pins import Pin, encode_pin, setting_of
+from dwd.meta.core.pins import Pin, encode_pin, pin_setting_name
 from dwd.raft.core.types import EMPTY_CONFIGURATION, Configuration, Member, MemberRole
 from tests.support.raft.scenario import parse, write
 from tests.unit.node.rows import node_row, topology
@@ -133,7 +133,7 @@ class Scenario:
     def do_pin(self, group: str, *nodes: str) -> None:
         number = GroupId(int(group))
         pin = Pin(group=number, roles={NodeId(int(node[1:])): MemberRole.VOTER for node in nodes})
-        self.settings[setting_of(number)] = encode_pin(pin)
+        self.settings[pin_setting_name(number)] = encode_pin(pin)
 
     def do_leaderless(self, group: str) -> None:
         self.groups = [replace(g, leader=NodeId(0)) if g.group == int(group) else g for g in self.groups]

@@ -66,7 +66,7 @@ class World:
         self._write_rules()
         command = faulty_daemon("--faults", str(self._rules_path))
         with self._home():
-            self.document = cluster.up(
+            self.document = cluster.start_cluster(
                 self.folder, nodes=self._nodes, profile=self._profile, report=lambda _: None, command=command
             )
         for name in self.names:
@@ -135,7 +135,7 @@ class World:
     def kill(self, *names: str) -> None:
         self.down_on_purpose.update(names)
         self._signal(names, signal.SIGKILL)
-        left = processes.wait_gone(self.folder, list(names), GONE_SECONDS)
+        left = processes.wait_for_exit(self.folder, list(names), GONE_SECONDS)
         if left:
             raise AssertionError(f"killed in vain: {left}")
 

@@ -32,7 +32,7 @@ class Faulty(Cluster):
     def up(self) -> Faulty:
         self.root.mkdir(parents=True)
         self.obey()
-        self.document = dev.up(
+        self.document = dev.start_cluster(
             DevFolder(root=self.root),
             nodes=self.size,
             profile=self.profile,

@@ -45,7 +45,7 @@ class Step:
 
 
 def blocks(page: str, language: str) -> list[str]:
-    text = manual.markdown(manual.link_of(page))
+    text = manual.read_markdown(manual.resolve_topic(page))
     found = re.findall(rf"^ *```{language}\n(.*?)^ *```$", text, re.MULTILINE | re.DOTALL)
     return [textwrap.dedent(block) for block in found]
 

@@ -96,7 +96,7 @@ def test_the_node_comes_back_with_new_replicas_when_its_log_directory_is_gone(tm
         lost = cluster.plan.nodes[2]
         before = replicas(cluster, lost.name)
         processes.signal_node(cluster.folder, lost.name, signal.SIGKILL)
-        assert not processes.wait_gone(cluster.folder, [lost.name], 10)
+        assert not processes.wait_for_exit(cluster.folder, [lost.name], 10)
         shutil.rmtree(cluster.folder.data(lost.name) / "log")
         s3[0].put_object(Bucket=BUCKET, Key="meanwhile", Body=b"2")
         _ = processes.start(cluster.folder, lost.name)

@@ -75,7 +75,7 @@ class Mortal:
         return [get(VersionId=one["VersionId"])["Body"].read() if "Size" in one else None for one in self.versions(key)]
 
     def _start(self) -> None:
-        assert not processes.wait_gone(self._folder, ["n1"], PATIENCE_SECONDS)
+        assert not processes.wait_for_exit(self._folder, ["n1"], PATIENCE_SECONDS)
         script = Path(__file__).with_name("dying_daemon.py")
         processes.start(self._folder, "n1", [sys.executable, str(script), str(self._fuse), "run"])
         until("the node stores blocks again", self._stores, seconds=PATIENCE_SECONDS)

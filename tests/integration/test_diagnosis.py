@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from dwctl.dev.cluster import status_of
+from dwctl.dev.cluster import fetch_http_status
 from dwctl.dev.layout import DevFolder
 from dwctl.dev.processes import live_pid
 from perf.demos import misconfigure
@@ -42,7 +42,7 @@ def files_of(path: Path) -> dict[str, str]:
 
 
 def refused_request(cluster: Cluster, name: str) -> None:
-    assert status_of(cluster.node(name)["s3"], "/no-such-bucket/key") in {403, 404}
+    assert fetch_http_status(cluster.node(name)["s3"], "/no-such-bucket/key") in {403, 404}
 
 
 def test_top_fits_and_follows_keys_when_the_terminal_is_resized(six: Cluster) -> None:

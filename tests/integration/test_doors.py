@@ -12,7 +12,7 @@ from botocore.config import Config
 from botocore.exceptions import ClientError
 
 from dwctl.context import read_cluster
-from dwctl.dev.cluster import status_of
+from dwctl.dev.cluster import fetch_http_status
 from dwctl.dev.layout import free_ports
 from tests.integration.harness import Cluster, run, until
 
@@ -74,8 +74,8 @@ def test_node_starts_but_is_not_ready_when_it_is_drained(tmp_path: Path) -> None
         cluster.act("stop", "n2")
         cluster.act("start", "n2")
         probes = ("/health/started", "/health/ready")
-        until("it has only started", lambda: [status_of(admin, probe) for probe in probes] == [200, 503])
+        until("it has only started", lambda: [fetch_http_status(admin, probe) for probe in probes] == [200, 503])
         cluster.dwctl("node", "undrain", "n2", "--yes").good()
-        until("it is ready", lambda: status_of(admin, "/health/ready") == 200)
+        until("it is ready", lambda: fetch_http_status(admin, "/health/ready") == 200)
     finally:
         cluster.down()

@@ -11,7 +11,7 @@ import pytest
 
 from dwd.features.backup.repository.identities import new_identity
 from dwd.features.drills.scenarios.region_failover import CHECK_SECONDS
-from dwd.features.drills.scratch.reaper import processes_in
+from dwd.features.drills.scratch.reaper import find_processes_in
 from tests.integration.federation import federation
 from tests.integration.harness import Cluster, until
 
@@ -85,10 +85,10 @@ def test_real_node_is_taken_back_and_nothing_stays_when_the_runner_is_killed(
     job = start(cluster, "region-failover")
     root = until("a scratch daemon runs", lambda: list(cluster.root.glob("n*/data/scratch/drill-*/*/*/n1/dwd.pid")))[0]
     root = root.parents[3].resolve()
-    assert processes_in(root)
+    assert find_processes_in(root)
     cluster.act("kill", root.parents[2].name)
     until("the stop", lambda: cluster.dwctl("drill", "stop", "--all").good())
-    until("the scratch cluster is gone", lambda: not processes_in(root) and not root.exists())
+    until("the scratch cluster is gone", lambda: not find_processes_in(root) and not root.exists())
     report(cluster, job, "stopped")
     assert "degraded" in cluster.dwctl("drill", "run", "corruption", "--yes").err
 

@@ -41,7 +41,7 @@ def dwctl(cluster: Cluster, monkeypatch: pytest.MonkeyPatch, capfd: pytest.Captu
 @pytest.mark.slow
 def test_real_answers_are_as_the_published_schemas_say(cluster: Cluster, dwctl: Dwctl) -> None:
     bare = (verb for verb, command in verbs().items() if not any(one.required for one in command.params))
-    asked = {verb: verb for verb in bare if effects.only_reads(verb) and has(verb, "--json")}
+    asked = {verb: verb for verb in bare if effects.is_read_only_command(verb) and has(verb, "--json")}
     asked |= {"node show": "node show n2", "why": "why cluster", "scrub start": "scrub start --dry-run"}
     asked |= {"dry-run": "bucket create never --dry-run", "error": "bucket show never", "wait": "wait node/n2=up"}
     asked |= {"sql query": "sql select(1)"}

@@ -15,7 +15,7 @@ from tests.integration.clients import client_at
 from tests.integration.harness import Cluster
 
 MODULE = os.environ.get("FIPS_MODULE", "")
-PAGE = manual.markdown(manual.link_of("run-in-fips-mode"))
+PAGE = manual.read_markdown(manual.resolve_topic("run-in-fips-mode"))
 
 
 @pytest.mark.campaign

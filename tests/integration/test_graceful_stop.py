@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from dwctl.dev.cluster import status_of
+from dwctl.dev.cluster import fetch_http_status
 from tests.integration.balancer import Writers, balancing
 from tests.integration.clients import bucket, client_at, content, verify
 from tests.integration.harness import Cluster, clock, until
@@ -99,11 +99,11 @@ def test_node_is_unready_and_leads_nothing_while_it_waits_for_an_upload(
     with closing(http.client.HTTPConnection(node["s3"], timeout=120)) as upload:
         upload.request("PUT", f"{url.path}?{url.query}", body[:9], {"Content-Length": str(len(body))})
         os.kill(int((cluster.root / leader / "dwd.pid").read_text()), signal.SIGTERM)
-        until("it is not ready", lambda: status_of(node["admin"], "/health/ready") == 503)
-        assert status_of(node["s3"], "/") in {200, 403}, "it serves whom the balancer still sends"
-        until("its port is closed", lambda: not status_of(node["s3"], "/"))
+        until("it is not ready", lambda: fetch_http_status(node["admin"], "/health/ready") == 503)
+        assert fetch_http_status(node["s3"], "/") in {200, 403}, "it serves whom the balancer still sends"
+        until("its port is closed", lambda: not fetch_http_status(node["s3"], "/"))
         assert leader not in {cluster.leader("shard"), cluster.leader("control")}
-        assert status_of(node["admin"], "/health/live") == 200
+        assert fetch_http_status(node["admin"], "/health/live") == 200
         upload.send(body[9:])
         assert upload.getresponse().status == 200
     until("it has ended", lambda: '"event":"stopped"' in cluster.log(leader))

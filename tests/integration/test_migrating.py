@@ -16,7 +16,7 @@ from tests.integration.harness import Cluster, until
 from tests.s3.conftest import client
 from tests.support.fakes.gateway import ACCESS_KEY, SECRET_KEY, gateway_in_thread
 
-PAGE = manual.markdown(manual.link_of("how-to/import"))
+PAGE = manual.read_markdown(manual.resolve_topic("how-to/import"))
 BLOCK = re.compile(r"```sh\n(.*?)```", re.DOTALL)
 OTHER_SERVERS = re.compile(r"https?://\w+\.example\.com:\d+")
 OBJECTS = {f"d{number % 3}/k {number}": b"%d" % number * 1_000 for number in range(12)}

@@ -18,7 +18,7 @@ BUCKET = "shared"
 
 
 def probe(world: Federation, region: str) -> int:
-    return dev.status_of(load_plan(DevFolder(root=world.root / region)).nodes[0].admin, "/health/region")
+    return dev.fetch_http_status(load_plan(DevFolder(root=world.root / region)).nodes[0].admin, "/health/region")
 
 
 def invitation(world: Federation, name: str) -> tuple[str, ...]:
@@ -35,7 +35,7 @@ def test_a_region_joins_under_a_free_name_at_a_true_endpoint_and_is_ready_once_s
     try:
         start_relay(folder)
         for name in world.clusters:
-            dev.bring_up(folder.region(name), load_plan(folder.region(name)), lambda _: None)
+            dev.start_planned_nodes(folder.region(name), load_plan(folder.region(name)), lambda _: None)
         eu, us = (load_plan(folder.region(name)).nodes[0] for name in world.clusters)
         for wrong in ("127.0.0.1:1", us.regions, eu.grpc, eu.s3):
             assert (

@@ -11,7 +11,7 @@ from urllib.request import urlopen
 
 import pytest
 
-from dwctl.dev.cluster import status_of
+from dwctl.dev.cluster import fetch_http_status
 from perf.upgrade.lab import Lab, outcome, stock
 from perf.upgrade.wheels import FIRST, NEXT, SECOND, TAGGED, THIS
 from tests.integration.balancer import Writers, balancing
@@ -85,7 +85,7 @@ def test_clients_follow_the_weights_and_never_fail_when_both_regions_are_upgrade
                 sent = balancer.server(name)["stot"]
                 writers.await_more(20)
                 assert (balancer.server(name)["stot"], balancer.server(name)["weight"]) == (sent, "0")
-                assert status_of(region.document["nodes"][0]["admin"], "/health/region") == 503
+                assert fetch_http_status(region.document["nodes"][0]["admin"], "/health/region") == 503
                 eu.ask("upgrade", "regions", "approve", name, "5")
                 await_gate(eu, 50)
                 balancer.await_weight(name, 25)

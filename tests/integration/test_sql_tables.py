@@ -14,7 +14,7 @@ from tests.integration.clients import Anywhere, bucket, catch_up
 from tests.integration.harness import Cluster, until
 from tests.support.daemons.sql import call
 
-PAGE = manual.markdown(manual.link_of("query-the-system-tables"))
+PAGE = manual.read_markdown(manual.resolve_topic("query-the-system-tables"))
 
 
 def rows(cluster: Cluster, text: str) -> Any:

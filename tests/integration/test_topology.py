@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from dwctl.dev.cluster import status_of
+from dwctl.dev.cluster import fetch_http_status
 from dwd.base.exits import Exit
 from tests.integration.clients import Anywhere, Load, content, verify
 from tests.integration.harness import Cluster, running, until
@@ -19,7 +19,7 @@ def doors(cluster: Cluster, name: str) -> tuple[int, int, int]:
     """Returns what a stranger is told by the probe for readiness, by S3 and by the blobs of the REST API."""
     node = cluster.node(name)
     asked = ((node["admin"], "/health/ready"), (node["s3"], "/"), (node["admin"], "/api/v1/blobs/any/any"))
-    ready, s3, rest = (status_of(address, path) for address, path in asked)
+    ready, s3, rest = (fetch_http_status(address, path) for address, path in asked)
     return ready, s3, rest
 
 

@@ -102,7 +102,7 @@ class PowerCluster:
         """Kill all at once and take back what was not synced, or with `rng` some of it; how many changes that were."""
         for name in self.names:
             processes.signal_node(self.folder, name, signal.SIGKILL)
-        left = processes.wait_gone(self.folder, self.names, 10.0)
+        left = processes.wait_for_exit(self.folder, self.names, 10.0)
         if left:
             raise AssertionError(f"killed in vain: {left}")
         return sum(drop_unsynced(self._undo / name, rng) for name in self.names)

@@ -51,7 +51,7 @@ class OnSecondServer(RemoteBucketContract):
             yield HttpBucket(server, keys, ServerAddress(endpoint=second.endpoint), name, MemoryFeatures())
 
     async def test_probe_finds_the_features_and_leaves_nothing(self, bucket: HttpBucket) -> None:
-        assert await bucket.features("a/") == self.supports
+        assert await bucket.detect_features("a/") == self.supports
         assert await listed(bucket) == []
         assert not await bucket.has_object_lock()
 
@@ -107,5 +107,5 @@ class TestCeph(OnSecondServer):
 
     async def test_file_is_not_replaced_when_versioning_is_on(self, bucket: HttpBucket, second: SecondServer) -> None:
         second.client().put_bucket_versioning(Bucket=bucket.name, VersioningConfiguration={"Status": "Enabled"})
-        assert await bucket.features("") == {Feature.TAGS, Feature.OBJECT_LOCK}
+        assert await bucket.detect_features("") == {Feature.TAGS, Feature.OBJECT_LOCK}
         assert [await S3Target(bucket, "").put("a", [data]) for data in (b"1", b"2")] == [True, False]

@@ -18,7 +18,7 @@ import apsw
 from dwd.base.errors import NoSpace, StorageFailed
 from dwd.meta.store.generations import DATABASE, MIRROR
 from dwd.runtime.files import File
-from dwd.testing.inodes import Resize, Write, apply_content, sectors
+from dwd.testing.inodes import Resize, Write, apply_content, split_into_sectors
 from dwd.testing.recording_files import RecordingFiles
 from dwd.testing.recording_vfs import RecordingVfs
 from tests.support.fakes.virtual_time import SeededRng
@@ -112,7 +112,7 @@ class MemoryFileUndo:
         self.changes = []
         if mood != NOTHING:
             content = bytearray(os.pread(descriptor, after, 0))
-            pieces = [piece for change in reversed(unsynced) for piece in sectors(change)]
+            pieces = [piece for change in reversed(unsynced) for piece in split_into_sectors(change)]
             kept = rng.below(len(pieces) + 1) if mood == PREFIX else len(pieces)
             for piece in pieces[:kept]:
                 if mood == PREFIX or rng.below(2):

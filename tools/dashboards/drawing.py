@@ -13,7 +13,7 @@ from grafana_foundation_sdk.models import dashboard as models
 from grafana_foundation_sdk.models import units
 
 from dwd.features.metrics import catalogue
-from dwd.features.metrics.promql import promql
+from dwd.features.metrics.promql import to_promql
 from dwd.runtime.observability.query import Match, Matcher, Query, Read
 from tools.dashboards.parts import SHARE, Board, Line, Look, Panel
 
@@ -140,7 +140,7 @@ def _target(line: Line, look: Look) -> prometheus.Dataquery:
 
     def expression(query: Query) -> str:
         window = "$__range" if query.read is Read.INCREASE and look is not Look.GRAPH else "$__rate_interval"
-        return promql(query, where=[_CHOSEN[name] for name in _variables(query, line)], by=apart, window=window)
+        return to_promql(query, where=[_CHOSEN[name] for name in _variables(query, line)], by=apart, window=window)
 
     text = expression(line.query)
     if line.divisor is not None:

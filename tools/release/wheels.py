@@ -32,7 +32,7 @@ def make_slot(wheels: list[Path], root: Path, home: Path) -> None:
     environment.create(root, None)
     for wheel in wheels:
         environment.unpack(wheel, root)
-    environment.finish(root, home, THIS, None)
+    environment.finish_environment(root, home, THIS, None)
 
 
 def sbom_of(slot: Path) -> bytes:

@@ -40,7 +40,7 @@ def login(
     name = name or re.sub(r"[^\w.]+", "-", urlsplit(origin).netloc).strip("-")
     if Path(name).name != name or name.startswith("."):
         raise InvalidArgument("login.name", f"invalid context name: {name[:80]!r}", hint="use letters and digits")
-    post = partial(console_client.post, origin, console_client.client_tls(ca_file))
+    post = partial(console_client.post_sign_in_form, origin, console_client.client_tls(ca_file))
     flow = post({"provider": provider})
     page = flow.get("verification_uri_complete") or flow.get("verification_uri")
     Output().note(f"Open {page} in a browser, and confirm the code {flow.get('user_code')}")

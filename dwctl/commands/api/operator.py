@@ -18,7 +18,7 @@ from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, add_revocation_warning, table, when
 from dwd.base.errors import AlreadyExists, InvariantViolation, NotFound, OutcomeUnknown, StorageFailed, VersionRefused
 from dwd.base.escaping import quote_for_shell
-from dwd.base.units import DAY_MS, time_left
+from dwd.base.units import DAY_MS, format_time_left
 from dwd.base.user_files import read_keys
 
 if TYPE_CHECKING:
@@ -176,7 +176,7 @@ def _format_role(operator: operators_pb2.OperatorInfo) -> str:
 
 
 def _format_time_left(operator: operators_pb2.OperatorInfo, now_ms: int) -> str:
-    return time_left((operator.ends_unix_ms - now_ms) / 1000) if operator.ends_unix_ms else "unknown"
+    return format_time_left((operator.ends_unix_ms - now_ms) / 1000) if operator.ends_unix_ms else "unknown"
 
 
 def _build_document(operator: operators_pb2.OperatorInfo, now_ms: int) -> dict[str, object]:

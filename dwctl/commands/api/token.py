@@ -10,7 +10,7 @@ import typer
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, add_revocation_warning, table, when
-from dwd.base.units import time_left
+from dwd.base.units import format_time_left
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import tokens_pb2
@@ -128,4 +128,4 @@ def _format_scopes(token: tokens_pb2.Token) -> str:
 
 
 def _format_time_left(token: tokens_pb2.Token, now_ms: int) -> str:
-    return time_left((token.expires_unix_ms - now_ms) / 1000)
+    return format_time_left((token.expires_unix_ms - now_ms) / 1000)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.credentials import now_unix_ms
-from dwctl.live_view import follow, reporting_errors, show
+from dwctl.live_view import poll_cluster, print_and_skip_errors, show
 from dwctl.output import Output
 from dwctl.session import STATUS_SECONDS, Client, ContextOption, admin, as_document, fill_zeros
 from dwctl.views import heal_page
@@ -45,21 +45,21 @@ def status(
         )
 
     if watch:
-        answers = follow(lambda: admin(context), ask_status)
+        answers = poll_cluster(lambda: admin(context), fetch_heal_status)
         if sink.on_terminal:
             show(sink.console(), answers, render_page)
-        for answer in reporting_errors(sink, answers):
+        for answer in print_and_skip_errors(sink, answers):
             _print_status(sink, answer)
         return
     with admin(context) as client:
-        reply = ask_status(client)
+        reply = fetch_heal_status(client)
     if sink.on_terminal:
         sink.console().print(render_page(reply, None))
     else:
         _print_status(sink, reply)
 
 
-def ask_status(client: Client) -> heal_pb2.HealStatusReply:
+def fetch_heal_status(client: Client) -> heal_pb2.HealStatusReply:
     reply = client.ask(client.healing.HealStatus, client.heal_pb.HealStatusRequest(), seconds=STATUS_SECONDS)
     if not reply.by_shard:
         fill_zeros(reply)
@@ -70,8 +70,8 @@ def ask_status(client: Client) -> heal_pb2.HealStatusReply:
 
 
 def _print_status(sink: Output, reply: heal_pb2.HealStatusReply) -> None:
-    lines = (heal_page.title(reply), *reply.alarms, *heal_page.lines(reply, now_unix_ms()))
-    tables = [heal_page.classes(reply), heal_page.nodes(reply), heal_page.devices(reply)]
+    lines = (heal_page.title(reply), *reply.alarms, *heal_page.summary_lines(reply, now_unix_ms()))
+    tables = [heal_page.urgency_table(reply), heal_page.nodes(reply), heal_page.devices(reply)]
     sink.page(lines, [*tables, heal_page.deferred_repairs_table(reply)] if reply.parked else tables, as_document(reply))
 
 
@@ -105,7 +105,7 @@ def retry(
     if bool(block) == all_:
         raise InvalidArgument("heal.which", "specify either a block or --all")
     if block and len(block) < BLOCK_CHARS:
-        parked = {entry.block: f"{entry.bucket}/{entry.key}" for entry in ask_status(client).parked}
+        parked = {entry.block: f"{entry.bucket}/{entry.key}" for entry in fetch_heal_status(client).parked}
         block = resolve_id_prefix(block, parked, what="block", see="dwctl heal status")
     reply = client.change(client.healing.RetryRepairs, client.heal_pb.RetryRepairsRequest(block=block))
     missing = f"; no response from: {', '.join(reply.unreachable)}" if reply.unreachable else ""

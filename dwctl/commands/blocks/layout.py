@@ -165,13 +165,13 @@ def _print_plan(planned: layout_pb2.LayoutPlan, sink: Output) -> None:
     if sink.as_json:
         sink.value(as_document(planned), "")
         return
-    for line in layout_page.plan_head(planned):
+    for line in layout_page.format_plan_summary(planned):
         sink.note(line)
     if planned.changes:
-        sink.table(layout_page.movements(planned), {})
+        sink.table(layout_page.movements_table(planned), {})
         print_line("")
         sink.table(layout_page.loss_tolerance_table(planned), {})
-    for line in layout_page.plan_tail(planned):
+    for line in layout_page.format_plan_notes(planned):
         sink.note(line)
 
 

@@ -31,11 +31,11 @@ def survive(
     request = client.settings_pb.SettingsChangeRequest()
     request.wishes.add(name="survival.goal", value=goal, bucket=bucket)
     change_settings(client, sink, request, dry_run=dry_run)
-    if not (dry_run or sink.as_json) and (status := ask_goal(client, bucket)):
+    if not (dry_run or sink.as_json) and (status := fetch_goal(client, bucket)):
         sink.note(f"the goal is {describe_goal(status)}")
 
 
-def ask_goal(client: Client, bucket: str) -> topology_pb2.GoalInfo | None:
+def fetch_goal(client: Client, bucket: str) -> topology_pb2.GoalInfo | None:
     """Returns the bucket's survival goal, or None if it has none."""
     reply = client.ask(client.topology.ListGoals, client.topology_pb.ListGoalsRequest(bucket=bucket))
     return next(iter(reply.goals), None)

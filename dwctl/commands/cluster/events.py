@@ -142,7 +142,7 @@ def _follow(context: str | None, filters: dict[str, Any], first: events_pb2.List
             return page.stale
 
     _print_each(first.events, sink)
-    for outcome in live_view.follow(lambda: admin(context), print_new, patient=True):
+    for outcome in live_view.poll_cluster(lambda: admin(context), print_new, patient=True):
         notice = f"trying other nodes: {outcome.message}" if isinstance(outcome, DwError) else STALE if outcome else ""
         if notice != last_notice:
             sink.note(notice or "up to date again")

@@ -53,7 +53,7 @@ def plan(sink: Output, at: AtOption = None, context: ContextOption = None) -> No
     with admin(context, at=at or ()) as client:
         request = client.raft_pb.PlanRecoveryRequest(places=_list_addresses(client, at))
         recovery = client.ask(client.raft.PlanRecovery, request, seconds=PLAN_SECONDS)
-    show(recovery, sink)
+    print_recovery_plan(recovery, sink)
     if not any(group.chosen for group in recovery.groups):
         sink.note("no intact replica answers; start a node that has one, or restore a backup: dwctl help backups")
         return
@@ -82,7 +82,7 @@ def apply(
         if dry_run:
             change = client.raft_pb.PlanRecoveryRequest(places=_list_addresses(client, at))
             recovery = client.ask(client.raft.PlanRecovery, change, seconds=PLAN_SECONDS)
-            show(recovery, sink)
+            print_recovery_plan(recovery, sink)
             if recovery.hash != plan_hash:
                 raise Conflict(
                     "recover.stale",
@@ -148,7 +148,7 @@ def _list_addresses(client: Client, at: list[str] | None) -> list[str]:
     return list(dict.fromkeys([*(at or ()), *known]))[:PLACES_MAX]
 
 
-def show(found: consensus_pb2.RecoveryPlan, sink: Output) -> None:
+def print_recovery_plan(found: consensus_pb2.RecoveryPlan, sink: Output) -> None:
     """Prints the plan: a summary, the surviving replicas, the possible losses and the hash."""
     groups, alive = len(found.groups), len(found.alive)
     lines = (

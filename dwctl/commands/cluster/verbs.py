@@ -11,7 +11,7 @@ from dwctl.commands.cluster import recover
 from dwctl.commands.cluster.settings import tier
 from dwctl.commands.net import authority
 from dwctl.jobs import follow_job, print_job_result, start_job
-from dwctl.live_view import follow, show
+from dwctl.live_view import poll_cluster, show
 from dwctl.output import Output
 from dwctl.session import ContextOption, admin, as_document, cluster_status
 from dwctl.views import status_page
@@ -52,7 +52,7 @@ def status(
         def render_page(reply: admin_pb2.ClusterStatusReply, height: int) -> RenderableType:
             return status_page.render_status_page(reply, width=console.width, height=height)
 
-        show(console, follow(lambda: admin(context), cluster_status), render_page)
+        show(console, poll_cluster(lambda: admin(context), cluster_status), render_page)
         return
     with admin(context) as client:
         reply = cluster_status(client)

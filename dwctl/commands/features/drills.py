@@ -14,9 +14,9 @@ import typer
 
 from dwctl.files import convert_file_errors
 from dwctl.invocation import Form
-from dwctl.jobs import ForcibleJobFlags, drop_empty, follow_job, job_arguments, run_job, start_job
+from dwctl.jobs import ForcibleJobFlags, drop_empty, follow_job, prepare_job_arguments, run_job, start_job
 from dwctl.output import Output, confirm, print_exact
-from dwctl.plans import PLAN_SECONDS, plan_lines
+from dwctl.plans import PLAN_SECONDS, format_plan
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, table, when
 from dwd.base.errors import Corrupt, InvalidArgument, OutcomeUnknown
@@ -109,7 +109,7 @@ def run(
 ) -> None:
     """Run a drill and print its report. Exits 1 unless it passes. Only --node and --region affect the real cluster."""
     arguments = drop_empty(scenario=scenario, repo=repo, policy=policy, at=at, **asdict(conditions))
-    arguments = job_arguments(KIND, arguments, sink)
+    arguments = prepare_job_arguments(KIND, arguments, sink)
     if not flags.dry_run and (scenario == "key-loss") != (identity is not None):
         raise InvalidArgument(
             "drill.arguments", "--identity FILE is required for key-loss and not allowed for other scenarios"
@@ -156,7 +156,7 @@ def schedule(
 ) -> None:
     """Run a drill on a schedule. The safety checks are repeated before each run."""
     arguments = drop_empty(scenario=scenario, repo=repo, policy=policy, **asdict(conditions))
-    arguments = job_arguments(KIND, arguments, sink)
+    arguments = prepare_job_arguments(KIND, arguments, sink)
     request = client.drills_pb.ScheduleDrillRequest(scenario=scenario, zone=zone, arguments=arguments)
     if cron != "off":
         request.cron, request.window_seconds = cron, _parse_capped_duration(window)
@@ -270,7 +270,7 @@ def _confirm_plan(
     """Shows the drill's plan, asks for confirmation, and returns the plan's hash."""
     request = client.jobs_pb.PlanJobRequest(kind=KIND, arguments=arguments, force=force)
     plan = client.ask(client.jobs.PlanJob, request, seconds=PLAN_SECONDS)
-    for line in plan_lines(plan):
+    for line in format_plan(plan):
         (sink if yes else sink.for_question()).note(line)
     confirm(f"{arguments.get('scenario')}: {question}", yes=yes)
     return str(plan.hash)

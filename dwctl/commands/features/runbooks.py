@@ -12,7 +12,7 @@ from dwctl.jobs import WaitFlag
 from dwctl.output import Output, confirm, print_line
 from dwctl.runbooks import page
 from dwctl.runbooks.follower import Follower
-from dwctl.runbooks.trial import trial
+from dwctl.runbooks.trial import start_trial_cluster
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, table, when
 from dwd.base.errors import InvalidArgument, SafetyRefused
@@ -144,7 +144,7 @@ def try_out(
     """
     source = _lint_or_raise(runbook, None, sink, here=not _is_stored(runbook)).source
     sink.note("starting a scratch cluster")
-    with trial(nodes=nodes, regions=regions, answers=_parse_pairs(answer)) as scratch:
+    with start_trial_cluster(nodes=nodes, regions=regions, answers=_parse_pairs(answer)) as scratch:
         with admin(scratch.context) as client:
             request = _build_run_request(client, runbook, parameters, secret, scripts=allow_scripts)
             request.runbook.name, request.runbook.source = "", source

@@ -13,7 +13,7 @@ from dwctl.output import Output, print_exact
 from dwctl.session import Client, as_document
 from dwctl.tables import Column, Table, table, when
 from dwd.base.errors import InvalidArgument
-from dwd.base.units import format_duration, percent_down
+from dwd.base.units import floor_percent, format_duration
 from dwd.base.user_files import read_text
 
 if TYPE_CHECKING:
@@ -214,7 +214,7 @@ def _describe_maintenance(reply: pb.SloStatus | pb.ObjectiveExplanation) -> Iter
 
 
 def _format_percent(share: float, digits: int) -> str:
-    return f"{percent_down(share, digits):.{digits}f}%"
+    return f"{floor_percent(share, digits):.{digits}f}%"
 
 
 def _format_burn_rate(rate: float) -> str:

@@ -10,7 +10,7 @@ from dwctl.jobs import ForcibleJobFlags, follow_job, print_job_result, run_job
 from dwctl.output import Output, confirm
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, table
-from dwctl.views.job_display import counts_of, step_of
+from dwctl.views.job_display import format_job_counts, format_job_step
 from dwd.base.errors import InvalidArgument
 from dwd.base.step_titles import step_title
 from dwd.base.units import format_duration
@@ -48,10 +48,10 @@ def list_(
         (
             job.job,
             job.kind,
-            arguments_of(job),
+            format_job_arguments(job),
             job.state,
-            "-" if job.over else step_of(job),
-            counts_of(job) or "-",
+            "-" if job.over else format_job_step(job),
+            format_job_counts(job) or "-",
             job.runner_name or "-",
             format_duration(seconds_ago(job, job.created_unix_ms)),
             job.blocker or job.error or "-",
@@ -94,13 +94,13 @@ def show(client: Client, sink: Output, job: JobArgument) -> None:
 
 def format_job_details(job: jobs_pb2.JobInfo) -> list[str]:
     """Formats a job's details for display."""
-    lines = [f"{job.job}  {job.kind}  {arguments_of(job)}".rstrip()]
+    lines = [f"{job.job}  {job.kind}  {format_job_arguments(job)}".rstrip()]
     lines += [f"  {line}" for line in job.lines]
     lines += [f"  warning: {line}" for line in job.warnings]
     lines.append(f"state     {job.state}")
     lines.append("steps     " + ", ".join(format_step_title(job, index) for index in range(len(job.steps))))
     facts = (
-        ("progress", counts_of(job)),
+        ("progress", format_job_counts(job)),
         ("waits for", job.blocker),
         ("result", job.result),
         ("error", f"{job.error} ({job.error_code})" if job.error else ""),
@@ -154,7 +154,7 @@ def _apply_action(client: Client, sink: Output, job: str, action: str, outcome: 
     sink.value(as_document(info), f"{job} {outcome}")
 
 
-def arguments_of(job: jobs_pb2.JobInfo) -> str:
+def format_job_arguments(job: jobs_pb2.JobInfo) -> str:
     return " ".join(f"{name}={value}" for name, value in sorted(job.arguments.items()))
 
 

@@ -12,7 +12,7 @@ from dwctl.session import Client, ContextOption, admin, cluster_status
 from dwctl.tables import Column, Table, table, when
 from dwctl.trust import is_certificate_of
 from dwd.base.errors import InvalidArgument, SafetyRefused
-from dwd.base.units import natural_sort_key, time_left
+from dwd.base.units import format_time_left, natural_sort_key
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import admin_pb2
@@ -67,7 +67,7 @@ def show(client: Client, sink: Output) -> None:
             authority.name,
             authority.state,
             when(authority.begins_unix_ms),
-            time_left((authority.ends_unix_ms - now) / 1000),
+            format_time_left((authority.ends_unix_ms - now) / 1000),
         )
         for authority in status.authorities
     ]
@@ -91,7 +91,7 @@ def _build_certificate_table(status: admin_pb2.ClusterStatusReply) -> Table:
 def _format_node_row(name: str, certificate: admin_pb2.Certificate, now: int) -> tuple[str, ...]:
     if not certificate.ends_unix_ms:
         return (name, "unknown", "unknown", "unknown", "no response")
-    left = time_left((certificate.ends_unix_ms - now) / 1000)
+    left = format_time_left((certificate.ends_unix_ms - now) / 1000)
     return (name, certificate.issuer, left, ", ".join(certificate.trusted), certificate.failing or "-")
 
 

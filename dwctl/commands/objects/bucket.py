@@ -13,10 +13,10 @@ from dwctl.commands.cluster.settings.changes import node_lines
 from dwctl.commands.objects import bucket_rules, transfer
 from dwctl.jobs import PaceOption, WaitFirstJobFlags, drop_empty, run_job
 from dwctl.output import Output, chosen_output, confirm
-from dwctl.quotas import add_quota, ask_bucket_quota, format_quota_usage
+from dwctl.quotas import add_quota, fetch_bucket_quota, format_quota_usage
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, table, when
-from dwctl.views.redundancy import ask_redundancy, redundancy_document, redundancy_lines
+from dwctl.views.redundancy import fetch_redundancy, redundancy_document, redundancy_lines
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.units import counted, format_bytes
 
@@ -107,10 +107,10 @@ def show(client: Client, sink: Output, name: NameArgument) -> None:
         raise NotFound("objects.no_such_bucket", f"bucket {name} not found", hint="see `dwctl bucket list`")
     request = client.profiles_pb.ExplainProfileRequest(what=name, is_bucket=True)
     explanation = client.ask(client.profiles.ExplainProfile, request)
-    redundancy = ask_redundancy(client, name)
-    goal = bucket_survive.ask_goal(client, name) if bucket.survival_goal else None
-    limit = ask_bucket_quota(client, name)
-    global_limit = ask_bucket_quota(client, name, all_regions=True) if limit and limit.also_over_all_regions else None
+    redundancy = fetch_redundancy(client, name)
+    goal = bucket_survive.fetch_goal(client, name) if bucket.survival_goal else None
+    limit = fetch_bucket_quota(client, name)
+    global_limit = fetch_bucket_quota(client, name, all_regions=True) if limit and limit.also_over_all_regions else None
     lines = [
         f"bucket {bucket.name}, owned by {bucket.owner}, created {when(bucket.created_unix_ms)}",
         f"{counted(bucket.objects, 'object', commas=True)}, {format_bytes(bucket.bytes)}",

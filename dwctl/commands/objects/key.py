@@ -67,7 +67,7 @@ def list_(client: Client, sink: Output) -> None:
         (
             access_key.id,
             access_key.user,
-            state_of(access_key),
+            describe_key_state(access_key),
             "yes" if access_key.has_policy else "no",
             _format_time(access_key.expires_unix_ms),
             _format_time(access_key.last_used_unix_ms),
@@ -83,7 +83,7 @@ def show(client: Client, sink: Output, key: IdArgument) -> None:
     """Show an access key with its policy. The secret is not shown."""
     info = client.ask(client.iam.GetAccessKey, client.iam_pb.GetAccessKeyRequest(id=key))
     lines = [
-        f"key {info.id} of user {info.user}, {state_of(info)}",
+        f"key {info.id} of user {info.user}, {describe_key_state(info)}",
         f"  created    {when(info.created_unix_ms)}",
         f"  expires    {_format_time(info.expires_unix_ms)}",
         f"  last used  {_format_time(info.last_used_unix_ms)}",
@@ -92,7 +92,7 @@ def show(client: Client, sink: Output, key: IdArgument) -> None:
     sink.value(as_document(info), "\n".join(lines))
 
 
-def state_of(key: admin_pb2.AccessKey) -> str:
+def describe_key_state(key: admin_pb2.AccessKey) -> str:
     if not key.enabled:
         return "disabled"
     return "expired" if 0 < key.expires_unix_ms <= now_unix_ms() else "enabled"

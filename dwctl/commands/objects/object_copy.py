@@ -181,7 +181,7 @@ def _prepare_download(spec: CopySpec, nodes: Nodes, tally: CopyProgress) -> Dire
             )
         root, name = (root, spec.key.rpartition("/")[2]) if spec.into_directory else (root.parent, root.name)
         only = Item(path=name, key=spec.key, size=listed.size, listed=listed)
-    elif spec.key and next(bucket.objects(), None) is None:
+    elif spec.key and next(bucket.list_objects(), None) is None:
         raise NotFound(
             "objects.no_such_key",
             f"bucket {spec.bucket} has no keys with prefix {spec.key!r}",

@@ -108,7 +108,7 @@ def mirrors(client: Client, sink: Output) -> None:
             m.state,
             m.source,
             m.target,
-            lag_of(m),
+            format_mirror_lag(m),
             f"{m.objects:,}",
             format_bytes(m.bytes),
             f"{m.troubles:,}",
@@ -129,7 +129,7 @@ def parse_url(text: str) -> tuple[str, str]:
     return bucket, prefix
 
 
-def lag_of(mirror: remotes_pb2.MirrorInfo) -> str:
+def format_mirror_lag(mirror: remotes_pb2.MirrorInfo) -> str:
     return format_duration(mirror.lag_seconds) if mirror.HasField("lag_seconds") else "not synced yet"
 
 

@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from dwctl.commands.objects.key import state_of
+from dwctl.commands.objects.key import describe_key_state
 from dwctl.output import Output, confirm
 from dwctl.quotas import add_quota
 from dwctl.session import Client, YesFlag, as_document
@@ -42,7 +42,7 @@ def list_(client: Client, sink: Output) -> None:
             "yes" if u.admin else "no",
             "yes" if u.enabled else "no",
             when(u.created_unix_ms),
-            ", ".join(k.id + f" ({state_of(k)})".removesuffix(" (enabled)") for k in u.keys) or "-",
+            ", ".join(k.id + f" ({describe_key_state(k)})".removesuffix(" (enabled)") for k in u.keys) or "-",
         )
         for u in users
     )
@@ -69,7 +69,9 @@ def show(client: Client, sink: Output, name: NameArgument) -> None:
     owned = [bucket.name for bucket in buckets if bucket.owner == name]
     title = "administrator" if user.admin else "user"
     lines = [f"{title} {name}, {'enabled' if user.enabled else 'disabled'}, created {when(user.created_unix_ms)}"]
-    lines += [f"key       {key.id}  {state_of(key)}  created {when(key.created_unix_ms)}" for key in user.keys]
+    lines += [
+        f"key       {key.id}  {describe_key_state(key)}  created {when(key.created_unix_ms)}" for key in user.keys
+    ]
     linked = {"policies": user.policies, "groups": user.groups, "roles": user.roles}
     lines += [f"{kind:<10}{', '.join(names)}" for kind, names in linked.items() if names]
     lines += ["creates buckets only where a policy allows it"] * user.no_new_buckets

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.commands.raft.raft_status import ask_status
+from dwctl.commands.raft.raft_status import fetch_raft_status
 from dwctl.invocation import current
 from dwctl.output import Output, confirm
 from dwctl.session import Client, GroupArgument, YesFlag, as_document
@@ -52,7 +52,7 @@ class ChangeFlags:
 @app.command("list", epilog="Example: dwctl raft member list 0")
 def list_(client: Client, sink: Output, group: GroupArgument) -> None:
     """List a group's members and their roles."""
-    status = ask_status(client, [group])
+    status = fetch_raft_status(client, [group])
     (shown,) = status.groups
     sink.table(raft_page.members(status), as_document(shown))
     if shown.doing and not sink.as_json:
@@ -144,7 +144,7 @@ def _change_members(
 
 def _show_plan(client: Client, plan: consensus_pb2.ChangeMembersReply, sink: Output, *, dry_run: bool) -> None:
     """Shows the planned members, as a table for a dry run or as a note before confirmation."""
-    names = raft_page.names_of(ask_status(client, [plan.group]))
+    names = raft_page.node_names_by_id(fetch_raft_status(client, [plan.group]))
     rows = [(names.get(member.node, member.node), member.role, member.node) for member in plan.wanted]
     if dry_run:
         sink.table(table("members", ("node", "role", "id"), rows), as_document(plan))
@@ -184,7 +184,7 @@ def _wait_for_members(client: Client, change: consensus_pb2.ChangeMembersReply, 
     accepted = False
     with sink.steps() as step:
         while True:
-            (group,) = ask_status(client, [change.group]).groups
+            (group,) = fetch_raft_status(client, [change.group]).groups
             actual = {member.node: member.role for member in group.members}
             accepted = accepted or group.membership == change.membership
             if accepted and group.membership not in {"", change.membership}:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from dwctl.live_view import follow, reporting_errors, show
+from dwctl.live_view import poll_cluster, print_and_skip_errors, show
 from dwctl.output import Output
 from dwctl.session import STATUS_SECONDS, Client, admin, as_document
 from dwctl.views import raft_page
@@ -22,26 +22,26 @@ def show_status(sink: Output, context: str | None, wanted: list[int], *, watch: 
         return raft_page.render_raft_page(status, width=sink.console().width, height=height, whole=bool(wanted))
 
     if watch:
-        answers = follow(lambda: admin(context), lambda client: ask_status(client, wanted))
+        answers = poll_cluster(lambda: admin(context), lambda client: fetch_raft_status(client, wanted))
         if sink.on_terminal:
             show(sink.console(), answers, render_page)
-        for answer in reporting_errors(sink, answers):
+        for answer in print_and_skip_errors(sink, answers):
             print_status(sink, answer)
         return
     with admin(context) as client:
-        status = ask_status(client, wanted)
+        status = fetch_raft_status(client, wanted)
     if sink.on_terminal:
         sink.console().print(render_page(status, None))
     else:
         print_status(sink, status)
 
 
-def ask_status(client: Client, groups: list[int]) -> consensus_pb2.RaftStatusReply:
+def fetch_raft_status(client: Client, groups: list[int]) -> consensus_pb2.RaftStatusReply:
     request = client.raft_pb.RaftStatusRequest(groups=groups)
     return client.ask(client.raft.RaftStatus, request, seconds=STATUS_SECONDS)
 
 
 def print_status(sink: Output, found: consensus_pb2.RaftStatusReply) -> None:
     """Prints the status as a structured document, or as summary lines and tab-separated tables."""
-    lines = (raft_page.title(found), *raft_page.reasons(found))
+    lines = (raft_page.title(found), *raft_page.list_raft_problems(found))
     sink.page(lines, raft_page.tables(found), as_document(found))

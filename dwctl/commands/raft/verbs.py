@@ -7,11 +7,11 @@ from typing import Annotated
 import typer
 
 from dwctl.commands.raft import raft_member
-from dwctl.commands.raft.raft_status import ask_status, show_status
+from dwctl.commands.raft.raft_status import fetch_raft_status, show_status
 from dwctl.output import Output
 from dwctl.session import GROUP_MAX, Client, ContextOption, GroupArgument, admin, as_document
 from dwctl.tables import Column, table
-from dwctl.views.raft_page import names_of
+from dwctl.views.raft_page import node_names_by_id
 from dwd.base.errors import DwError
 from dwd.base.units import format_bytes
 
@@ -48,7 +48,7 @@ def transfer(
     """Transfer a group's leadership to another voter. Returns once the new leader has taken over."""
     request = client.raft_pb.TransferLeadershipRequest(group=group, node=to)
     reply = client.change(client.raft.TransferLeadership, request)
-    names = names_of(ask_status(client, [group]))
+    names = node_names_by_id(fetch_raft_status(client, [group]))
     leader = names.get(reply.leader, reply.leader)
     if reply.leader == reply.previous:
         text = f"{leader} is already the leader of group {group}"
@@ -70,7 +70,7 @@ def compact(
         replicas = client.change(
             client.raft.CompactGroup, client.raft_pb.CompactGroupRequest(group=group, node=node)
         ).nodes
-        names = names_of(ask_status(client, [group]))
+        names = node_names_by_id(fetch_raft_status(client, [group]))
     columns = (
         "node",
         Column(name="entries cut", is_number=True),

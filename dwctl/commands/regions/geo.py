@@ -10,10 +10,10 @@ import typer
 
 from dwctl.commands.regions import geo_bucket, geo_conflict
 from dwctl.jobs import JobFlags, run_job
-from dwctl.live_view import follow, reporting_errors, show
+from dwctl.live_view import poll_cluster, print_and_skip_errors, show
 from dwctl.output import Output, confirm, print_line
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
-from dwctl.tables import Table, for_terminal
+from dwctl.tables import Table, to_rich_text
 from dwctl.views import geo_page
 from dwd.base.errors import DeadlineExceeded, InvalidArgument
 from dwd.base.exits import Exit
@@ -57,15 +57,15 @@ def status(
     if watch and check:
         raise InvalidArgument("dwctl.usage", "--watch and --check cannot be used together", hint="omit one of them")
     if watch:
-        console, answers = sink.console(), follow(lambda: admin(context), _fetch_status)
+        console, answers = sink.console(), poll_cluster(lambda: admin(context), _fetch_status)
         if console.is_terminal and not sink.as_json:
-            show(console, answers, lambda reply, _: for_terminal(geo_page.links(reply), console.width))
-        for answer in reporting_errors(sink, answers):
-            sink.table(geo_page.links(answer), as_document(answer))
+            show(console, answers, lambda reply, _: to_rich_text(geo_page.links_table(reply), console.width))
+        for answer in print_and_skip_errors(sink, answers):
+            sink.table(geo_page.links_table(answer), as_document(answer))
         return
     with admin(context) as client:
         reply = _fetch_status(client)
-    sink.table(geo_page.links(reply), as_document(reply))
+    sink.table(geo_page.links_table(reply), as_document(reply))
     if check and any(link.state not in _HEALTHY_STATES or link.lag.seconds > max_lag for link in reply.links):
         raise typer.Exit(Exit.FAILED)
 
@@ -81,10 +81,10 @@ def lag(
     """Show replication lag per bucket, or which regions have a key's versions."""
     if key:
         changes = client.ask(client.geo.KeyLag, client.geo_pb.GeoSelection(bucket=bucket, key=key))
-        _print_result_page(sink, geo_page.changes("other region stores the bucket", changes.changes), changes)
+        _print_result_page(sink, geo_page.changes_table("other region stores the bucket", changes.changes), changes)
     else:
         backlogs = client.ask(client.geo.GeoLag, client.geo_pb.GeoLagRequest(bucket=bucket, by_shard=by_shard))
-        _print_result_page(sink, geo_page.backlogs(backlogs), backlogs)
+        _print_result_page(sink, geo_page.backlogs_table(backlogs), backlogs)
 
 
 @dead_letters.command("list", epilog="Example: dwctl geo dead-letters list photos --region us")
@@ -93,7 +93,7 @@ def list_(
 ) -> None:
     """List rejected changes and the reasons. They are retried every ten minutes and are never dropped."""
     reply = client.ask(client.geo.ListDeadLetters, client.geo_pb.GeoSelection(bucket=bucket, key=key, region=region))
-    _print_result_page(sink, geo_page.changes("dead letters", reply.changes), reply)
+    _print_result_page(sink, geo_page.changes_table("dead letters", reply.changes), reply)
 
 
 @dead_letters.command(epilog="Example: dwctl geo dead-letters retry photos")
@@ -209,7 +209,7 @@ def bandwidth(
         limits = client.change(client.geo.SetBandwidth, request)
     else:
         limits = client.ask(client.geo.GetBandwidth, client.geo_pb.GetBandwidthRequest(region=region))
-    sink.table(geo_page.limits(limits), as_document(limits))
+    sink.table(geo_page.bandwidth_table(limits), as_document(limits))
 
 
 def _fetch_status(client: Client) -> geo_pb2.GeoStatusReply:
@@ -261,12 +261,13 @@ def _describe_pending(reply: geo_pb2.CompareRegionsReply, began_unix_ms: int) ->
 def _print_comparisons(sink: Output, reply: geo_pb2.CompareRegionsReply) -> None:
     equal = all(pair.equal for pair in reply.comparisons)
     document = {"equal": equal, "comparisons": [as_document(pair) for pair in reply.comparisons]}
-    sink.table(geo_page.comparisons(reply.comparisons), document)
+    sink.table(geo_page.comparisons_table(reply.comparisons), document)
     differences = [change for pair in reply.comparisons for change in pair.differences]
     if differences and not sink.as_json:
         print_line("")
         sink.table(
-            geo_page.changes("differences", sorted(differences, key=lambda change: (change.bucket, change.key))), {}
+            geo_page.changes_table("differences", sorted(differences, key=lambda change: (change.bucket, change.key))),
+            {},
         )
     if any(pair.by_rules for pair in reply.comparisons):
         sink.note(

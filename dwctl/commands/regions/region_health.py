@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.live_view import follow, reporting_errors, show
+from dwctl.live_view import poll_cluster, print_and_skip_errors, show
 from dwctl.output import Output
 from dwctl.session import Client, ContextOption, admin, as_document
-from dwctl.tables import Column, Table, for_terminal, table
-from dwd.base.failovers import partition_in_words
+from dwctl.tables import Column, Table, table, to_rich_text
+from dwd.base.failovers import describe_partition
 from dwd.base.units import format_duration
 
 if TYPE_CHECKING:
@@ -32,10 +32,10 @@ def health(
         with admin(context) as client:
             _print_health(sink, _fetch_health(client))
         return
-    console, answers = sink.console(), follow(lambda: admin(context), _fetch_health)
+    console, answers = sink.console(), poll_cluster(lambda: admin(context), _fetch_health)
     if console.is_terminal and not sink.as_json:
         show(console, answers, lambda reply, _height: _render_page(reply, console.width))
-    for answer in reporting_errors(sink, answers):
+    for answer in print_and_skip_errors(sink, answers):
         _print_health(sink, answer)
 
 
@@ -53,7 +53,7 @@ def _render_page(reply: ShowRegionHealthReply, width: int) -> RenderableType:
     from rich.console import Group
     from rich.text import Text
 
-    return Group(for_terminal(_build_table(reply), width), *map(Text, _list_findings(reply)))
+    return Group(to_rich_text(_build_table(reply), width), *map(Text, _list_findings(reply)))
 
 
 def _build_table(reply: ShowRegionHealthReply) -> Table:
@@ -83,4 +83,4 @@ def _format_row(region: RegionHealth) -> tuple[str, ...]:
 def _list_findings(reply: ShowRegionHealthReply) -> list[str]:
     lost = f"; unreachable: {', '.join(reply.out_of_reach)}" if reply.out_of_reach else ""
     evidence = (f"{region.name}: {line}" for region in reply.regions for line in region.evidence)
-    return [f"partition as seen from {reply.seen_from}: {partition_in_words(reply.partition)}{lost}", *evidence]
+    return [f"partition as seen from {reply.seen_from}: {describe_partition(reply.partition)}{lost}", *evidence]

@@ -7,11 +7,11 @@ from collections.abc import Iterable
 from dwd.api.admin.context import AdminContext
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.validation.fields import Refusal, TextField, declare
-from dwd.base.validation.rules import length, pattern_rule
+from dwd.base.validation.rules import length_rule, pattern_rule
 from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.commands import ChangeIam, CreateAccessKey
-from dwd.meta.core.control.iam.entities import CREATED, VERSION, YES, Attributes, Entity, IamEdit, Verb, edit_of
-from dwd.meta.core.control.iam.table import not_found
+from dwd.meta.core.control.iam.entities import CREATED, VERSION, YES, Attributes, Entity, IamEdit, Verb, build_edit
+from dwd.meta.core.control.iam.table import not_found_error
 from dwd.objects.access.document import read_policy
 from dwd.objects.access.policy import EXTENDED_VERSION
 from dwd.runtime.turns import run_in_steps
@@ -21,7 +21,7 @@ _NAME = declare(
         name="iam.name",
         about="The name of a policy, a group, a role or an OIDC provider.",
         rules=(
-            length(1, 128),
+            length_rule(1, 128),
             pattern_rule(
                 "letters, digits and ._@+=-, starting with a letter or digit", r"[A-Za-z0-9][A-Za-z0-9._@+=-]*"
             ),
@@ -37,7 +37,7 @@ def require_active(context: AdminContext) -> None:
         raise version_needed_error("managing policies, roles and the limits of keys", VERSION)
 
 
-async def change(context: AdminContext, *edits: IamEdit, key: CreateAccessKey | None = None) -> None:
+async def commit_iam_edits(context: AdminContext, *edits: IamEdit, key: CreateAccessKey | None = None) -> None:
     """Commits IAM edits and waits until the local replica shows them. Raises the errors of ChangeIam."""
     require_active(context)
     await context.meta.control(ChangeIam(edits=edits, key=key), deadline=context.deadline())
@@ -48,22 +48,22 @@ async def read_entity(context: AdminContext, kind: Entity, name: str) -> Attribu
     """Returns an entity's attributes, including every acknowledged change. Raises NotFound iam.not_found."""
     await context.meta.refresh_view(deadline=context.deadline())
     if not (attributes := context.meta.view.iam(kind, name)):
-        raise not_found(kind, name)
+        raise not_found_error(kind, name)
     return attributes
 
 
 def build_create_edit(context: AdminContext, kind: Entity, name: str, attributes: Attributes) -> IamEdit:
     """Returns the edit that creates an entity. Raises InvalidArgument iam.bad_name."""
     _NAME.check(name)
-    return edit_of(kind, name, {CREATED: str(context.clock.unix_ms()), **attributes}, Verb.CREATE)
+    return build_edit(kind, name, {CREATED: str(context.clock.unix_ms()), **attributes}, Verb.CREATE)
 
 
 async def put(context: AdminContext, kind: Entity, name: str, attributes: Attributes) -> None:
     """Creates the entity, or sets these attributes if it exists."""
     await context.meta.refresh_view(deadline=context.deadline())
     exists = context.meta.view.iam(kind, name)
-    await change(
-        context, edit_of(kind, name, attributes) if exists else build_create_edit(context, kind, name, attributes)
+    await commit_iam_edits(
+        context, build_edit(kind, name, attributes) if exists else build_create_edit(context, kind, name, attributes)
     )
 
 
@@ -73,7 +73,7 @@ def build_references(kind: Entity, names: Iterable[str]) -> dict[str, str]:
 
 def build_link_edits(kind: Entity, names: Iterable[str], attribute: str, *, present: bool) -> list[IamEdit]:
     """Returns the edits that set the reference `attribute` on each named entity, or clear it unless `present`."""
-    return [edit_of(kind, name, {attribute: YES if present else ""}) for name in dict.fromkeys(names)]
+    return [build_edit(kind, name, {attribute: YES if present else ""}) for name in dict.fromkeys(names)]
 
 
 async def validate_policy(document: str, context: AdminContext | None = None) -> str:

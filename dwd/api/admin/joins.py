@@ -22,7 +22,7 @@ from dwd.meta.core.control.rows import Liveness, NodeAddresses
 from dwd.net.keys.keyring import encrypt_keyring
 from dwd.net.pki.authority import Authority, decrypt_authority
 from dwd.net.pki.tokens import ADDRESSES_MAX, encode_token
-from dwd.net.pki.trust import bundle_of
+from dwd.net.pki.trust import build_ca_bundle
 
 TOKEN_MINUTES_MAX = 1_440
 TOKEN_MINUTES_DEFAULT = 60
@@ -91,7 +91,7 @@ async def join(context: AdminContext, token_id: str, joining: JoiningNode) -> Jo
         ),
         deadline=context.deadline(),
     )
-    trusted = bundle_of(topology.authorities())
+    trusted = build_ca_bundle(topology.authorities())
     return JoinGrant(certificate=certificate, authority=trusted, sealed_keyring=sealed, topology=topology)
 
 

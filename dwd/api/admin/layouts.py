@@ -31,7 +31,7 @@ from dwd.blocks.placement.policies import choose_for_layout, describe_conversion
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT, DEFAULT_PROFILE
 from dwd.blocks.placement.stored import make_empty_load, read_loads
 from dwd.blocks.placement.topology import layout_devices
-from dwd.cluster.decommission.core.goals import goals_lost
+from dwd.cluster.decommission.core.goals import describe_lost_goals
 from dwd.cluster.decommission.gather import policies_in_use
 from dwd.meta.core.control.commands import ApplyLayout, StageLayout
 from dwd.meta.core.control.queries import GetTopology, Topology
@@ -156,7 +156,7 @@ def choose_display_profile(context: AdminContext, name: str, layout: Layout) -> 
     return choose_for_layout(Policy(profile=name or DEFAULT_PROFILE.of(topology)), layout, topology).profile
 
 
-async def blocks_by_epoch(context: AdminContext) -> tuple[dict[LayoutEpoch, int], bool]:
+async def count_blocks_by_epoch(context: AdminContext) -> tuple[dict[LayoutEpoch, int], bool]:
     """Counts the blocks that use each layout, including uncollected garbage.
 
     Also returns whether every shard responded.
@@ -208,7 +208,9 @@ async def _assess_change(context: AdminContext, before: Layout | None, after: La
     warnings, refusals = await asyncio.to_thread(_compute_risks, movement)
     if before is not None:
         view = context.meta.view
-        refusals += await asyncio.to_thread(tuple, goals_lost(policies_in_use(view), view.topology(), before, after))
+        refusals += await asyncio.to_thread(
+            tuple, describe_lost_goals(policies_in_use(view), view.topology(), before, after)
+        )
     return Planned(
         before=before,
         after=after,

@@ -19,13 +19,13 @@ from dwd.api.plugins.access import role_name
 from dwd.base.errors import DeadlineExceeded, InvalidArgument, NotFound, OutcomeUnknown, PermissionDenied, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import hex_id, stamp_ms
-from dwd.base.units import time_left
+from dwd.base.units import format_time_left
 from dwd.meta.core.control.commands import AddOperator, RenewOperator, RevokeOperator
 from dwd.meta.core.control.queries import ListOperators, OperatorsAnswer, Topology
 from dwd.meta.core.control.rows import OperatorRow, Role, Standing
 from dwd.net.pki.peers import Peer, parse_identity
-from dwd.net.pki.renewal import WARN, Alarm, Life, alarm_of
-from dwd.net.pki.trust import bundle_of
+from dwd.net.pki.renewal import WARN, Alarm, Life, get_expiry_alarm
+from dwd.net.pki.trust import build_ca_bundle
 
 EMERGENCY = timedelta(days=1)
 """The lifetime of a certificate issued while the control group has no quorum."""
@@ -169,10 +169,10 @@ def alarm_of_operator(row: OperatorRow, now_ms: int) -> Alarm:
     """Returns the alarm level for the expiry of an enabled operator's certificate."""
     if not row.expires_unix_ms or row.standing is not Standing.ENABLED:
         return Alarm.NONE
-    return alarm_of(Life(begins_unix_ms=stamp_ms(row.changed), ends_unix_ms=row.expires_unix_ms), now_ms)
+    return get_expiry_alarm(Life(begins_unix_ms=stamp_ms(row.changed), ends_unix_ms=row.expires_unix_ms), now_ms)
 
 
-def operator_alarms(rows: Iterable[OperatorRow], now_ms: int) -> list[str]:
+def list_operator_warnings(rows: Iterable[OperatorRow], now_ms: int) -> list[str]:
     """Returns a warning for each operator whose certificate expires soon or has recently expired."""
     lines = []
     for row in rows:
@@ -181,7 +181,7 @@ def operator_alarms(rows: Iterable[OperatorRow], now_ms: int) -> list[str]:
         seconds_left = (row.expires_unix_ms - now_ms) / 1000
         if seconds_left > 0:
             lines.append(
-                f"operator {row.name}: certificate expires in {time_left(seconds_left)}; any dwctl command renews it"
+                f"operator {row.name}: certificate expires in {format_time_left(seconds_left)}; any dwctl command renews it"
             )
         elif -seconds_left < WARN.total_seconds():
             lines.append(f"operator {row.name}: certificate has expired; revoke it or issue a new one")
@@ -203,7 +203,7 @@ def _sign_certificate(context: AdminContext, name: str, request: bytes, lasting:
     return _SignedCertificate(
         peer=parse_identity(certificate, context.cluster),
         certificate=certificate,
-        authority=bundle_of(topology.authorities()),
+        authority=build_ca_bundle(topology.authorities()),
         topology=topology,
     )
 

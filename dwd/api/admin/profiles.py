@@ -8,7 +8,7 @@ from dwd.base.frozen import frozen
 from dwd.base.policy import AUTO, CRITICALITIES, TIERS, Criticality, Policy, Tier
 from dwd.base.settings.declaration import TIER
 from dwd.blocks.placement.core.choice import Choice, choose
-from dwd.blocks.placement.core.domains import Domains, even_domains
+from dwd.blocks.placement.core.domains import Domains, build_even_domains
 from dwd.blocks.placement.core.profiles import ALIASES, parse_profile
 from dwd.blocks.placement.policies import layout_domains
 from dwd.blocks.placement.settings import DEFAULT_PROFILE
@@ -105,7 +105,7 @@ def resolve_scheme(context: AdminContext, policy: Policy) -> str:
 
 def build_hypothetical_domains(*, devices: int, nodes: int, zones: int) -> Domains | None:
     """Builds hypothetical failure domains, or returns None if all counts are 0. Raises InvalidArgument."""
-    return even_domains(devices=devices, nodes=nodes, zones=zones) if devices or nodes or zones else None
+    return build_even_domains(devices=devices, nodes=nodes, zones=zones) if devices or nodes or zones else None
 
 
 def parse_policy(*, profile: str, tier: str, criticality: str, allow_fallback: bool) -> Policy:

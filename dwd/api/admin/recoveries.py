@@ -69,7 +69,7 @@ def build_audit_gap_event(order: RecoveryOrder) -> AuditEvent | None:
     )
 
 
-def records(topology: Topology) -> tuple[RecoveryRecord, ...]:
+def list_recovery_records(topology: Topology) -> tuple[RecoveryRecord, ...]:
     """Returns the recorded recoveries, oldest first. Unreadable records are skipped."""
     recoveries = []
     for row in topology.settings:

@@ -69,7 +69,7 @@ async def invite(context: AdminContext, name: str, *, witness: bool, priority: i
     Raises InvalidArgument and the errors of `ConfigPaxos.change`.
     """
     paxos, now, minutes = context.regions.paxos, context.clock.unix_ms(), minutes or INVITATION_MINUTES_DEFAULT
-    federation = await paxos.federation(deadline=context.deadline())
+    federation = await paxos.read_federation(deadline=context.deadline())
     invitation = Invitation(
         token=os.urandom(8).hex(), name=name, witness=witness, priority=priority, expires_unix_ms=now + minutes * 60_000
     )
@@ -97,7 +97,7 @@ async def set_region(context: AdminContext, name: str, spec: RegionSpec) -> Regi
     return (await context.regions.paxos.change(apply_spec, deadline=context.deadline())).region_by_name(name)
 
 
-async def summary(context: AdminContext) -> str:
+async def summarize_regions(context: AdminContext) -> str:
     """Returns the regions line of the cluster status, or "" outside a federation. It contacts no other region."""
     federation, outlook = context.meta.view.federation(), Outlook()
     if federation is None:

@@ -77,7 +77,7 @@ class SingleSignOn:
         if selected := usable.get(name or (next(iter(usable)) if len(usable) == 1 else "")):
             for record in self._records.read_local(self._context.meta.view):
                 if record.name == selected.name and record.sealed and record.value == selected.settings:
-                    return replace(selected, client_secret=self._open_secret_records().secret(record).decode())
+                    return replace(selected, client_secret=self._open_secret_records().decrypt_secret(record).decode())
             return selected
         hint = f"choose a provider: {', '.join(usable)}" if usable else "an admin can enable it: `dwctl oidc sign-on`"
         raise NotFound("sign_on.no_provider", "single sign-on is not enabled for that provider", hint=hint)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import structlog
 
 from dwd.api.admin.context import AdminContext
-from dwd.api.admin.users import first_admin
+from dwd.api.admin.users import find_first_admin
 from dwd.api.admin.version_wait import propose
 from dwd.base.errors import InvalidArgument, NotFound, PermissionDenied
 from dwd.base.units import DAY_MS
@@ -53,7 +53,7 @@ async def create_token(
         raise InvalidArgument("token.too_long", f"a token can be valid for at most {DAYS_MAX} days")
     token_role = ROLES[role]
     if token_role in ACT_AS_USERS:
-        user = user or await first_admin(context)
+        user = user or await find_first_admin(context)
     elif user or scopes:
         raise InvalidArgument(
             "token.operator",

@@ -14,7 +14,7 @@ from dwd.base.ids import CONTROL_GROUP
 from dwd.base.units import format_time
 from dwd.base.validation.fields import Refusal, TextField, declare
 from dwd.base.validation.names import NAME_CHARACTERS_MAX
-from dwd.base.validation.rules import length, pattern_rule
+from dwd.base.validation.rules import length_rule, pattern_rule
 from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.commands import (
     CreateAccessKey,
@@ -34,7 +34,7 @@ from dwd.meta.core.control.iam.entities import (
     STS_USER,
     YES,
     Entity,
-    edit_of,
+    build_edit,
 )
 from dwd.meta.core.control.queries import GetAccessKey, GetUser, ListAccessKeys, ListUsers
 from dwd.meta.core.control.rows import AccessKeyRow, Standing, UserRow
@@ -48,7 +48,7 @@ USER_NAME = declare(
         name="user.name",
         about="The name of an S3 user. It can be an email address.",
         rules=(
-            length(1, NAME_CHARACTERS_MAX),
+            length_rule(1, NAME_CHARACTERS_MAX),
             pattern_rule(
                 "a-z, 0-9, dot, dash, underscore and @, starting with a letter or digit", r"[a-z0-9][a-z0-9._@-]*"
             ),
@@ -61,7 +61,7 @@ _KEY_ID = declare(
         name="key.id",
         about="The id of an access key that is given, and not generated.",
         rules=(
-            length(3, 128),
+            length_rule(3, 128),
             pattern_rule(
                 "letters, digits and ._@+=-, starting with a letter or digit, "
                 f"but not with {SESSION_PREFIX} or {TOKEN_PREFIX}",
@@ -101,14 +101,18 @@ async def set_user(
     if minio_compatible is not None and context.meta.version(CONTROL_GROUP) < MINIO_USER_VERSION:
         raise version_needed_error("MinIO compatibility", MINIO_USER_VERSION)
     if no_new_buckets is not None:
-        require_limitable(context, admin=no_new_buckets and (await user_view(context, name)).user.admin)
-        await iam.change(context, edit_of(Entity.USER, name, {NO_NEW_BUCKETS: YES if no_new_buckets else ""}))
+        require_limitable(context, admin=no_new_buckets and (await read_user(context, name)).user.admin)
+        await iam.commit_iam_edits(
+            context, build_edit(Entity.USER, name, {NO_NEW_BUCKETS: YES if no_new_buckets else ""})
+        )
     if minio_compatible is not None:
-        await iam.change(context, edit_of(Entity.USER, name, {MINIO_USER: YES if minio_compatible else ""}))
+        await iam.commit_iam_edits(
+            context, build_edit(Entity.USER, name, {MINIO_USER: YES if minio_compatible else ""})
+        )
     if enabled is not None:
         status = Standing.ENABLED if enabled else Standing.DISABLED
         await context.meta.control(SetUserState(name=name, standing=status), deadline=context.deadline())
-    return await user_view(context, name)
+    return await read_user(context, name)
 
 
 def require_limitable(context: AdminContext, *, admin: bool) -> None:
@@ -124,7 +128,7 @@ async def delete_user(context: AdminContext, name: str) -> None:
     await context.meta.control(DeleteUser(name=name), deadline=context.deadline())
 
 
-async def user_view(context: AdminContext, name: str) -> UserView:
+async def read_user(context: AdminContext, name: str) -> UserView:
     """Reads a user and their access keys. Raises NotFound."""
     answer = await context.meta.read(GetUser(name=name), deadline=context.deadline())
     if answer.user is None:
@@ -169,7 +173,7 @@ async def create_access_key(
     limits[GENERATION] = secrets.token_hex(8) if given else ""
     command = CreateAccessKey(access_key=key.id, user=user, sealed_secret=encrypt_secret(context.keyring(), key))
     if any(limits.values()):
-        await iam.change(context, edit_of(Entity.KEY, key.id, limits), key=command)
+        await iam.commit_iam_edits(context, build_edit(Entity.KEY, key.id, limits), key=command)
     else:
         await context.meta.control(command, deadline=context.deadline())
     return key
@@ -188,7 +192,7 @@ async def require_new_to_regions(context: AdminContext, access_key: str) -> None
     A region on an older release that missed the deletion would keep the old secret and replicate it.
     """
     await context.meta.refresh_view(deadline=context.deadline())
-    if context.meta.view.regions_knew_key(access_key):
+    if context.meta.view.was_key_shared(access_key):
         message = f"the id {access_key} is or was in use, and regions cannot use an id twice"
         raise AlreadyExists("key.id_used", message, hint="choose another id")
 
@@ -226,7 +230,7 @@ async def delete_access_key(context: AdminContext, access_key: str) -> None:
         raise NotFound("key.not_found", f"access key {access_key[:63]!r} not found")
 
 
-async def first_admin(context: AdminContext) -> str:
+async def find_first_admin(context: AdminContext) -> str:
     """Returns the first administrator, who owns buckets created without an owner. Raises NotFound."""
     async for user in _read_users(context):
         if user.admin:

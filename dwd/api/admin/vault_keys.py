@@ -11,7 +11,7 @@ from dwd.api.admin.context import AdminContext
 from dwd.base.errors import Conflict, InvalidArgument, Unavailable
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.json_form import to_json
-from dwd.base.units import DAY_SECONDS, KIB, time_left
+from dwd.base.units import DAY_SECONDS, KIB, format_time_left
 from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.commands import CreateNamedKey, RewrapBoxes
 from dwd.meta.core.control.rows import BoxChange, BoxKind, NamedKeyRow
@@ -64,7 +64,7 @@ async def describe_expiry(transit: vault.Transit) -> str:
     except Unavailable:
         return "the token cannot be looked up, so it may expire without notice: give it Vault's policy `default`"
     if lease.is_final:
-        return f"the token expires in {time_left(lease.seconds)}: use a periodic token or an AppRole"
+        return f"the token expires in {format_time_left(lease.seconds)}: use a periodic token or an AppRole"
     is_limited = lease.seconds and not lease.is_periodic
     return "the token expires at its maximum TTL, unless its role makes it periodic" if is_limited else ""
 

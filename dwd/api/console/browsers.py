@@ -82,10 +82,10 @@ def cookies(headers: Mapping[str, str], name: str) -> list[str]:
 
 
 def session_cookie(options: ConsoleOptions, secret: str, secure: bool) -> dict[str, str]:
-    return set_cookie(cookie_name(options, secure=secure), secret, secure=secure)
+    return build_cookie_header(cookie_name(options, secure=secure), secret, secure=secure)
 
 
-def set_cookie(name: str, secret: str, *, secure: bool, seconds: int = 0) -> dict[str, str]:
+def build_cookie_header(name: str, secret: str, *, secure: bool, seconds: int = 0) -> dict[str, str]:
     """Returns the header that sets the cookie, or removes it when `secret` is empty.
 
     SameSite is Lax so that the link in a notification opens its page. No GET changes anything.

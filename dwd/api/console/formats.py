@@ -12,18 +12,18 @@ from markupsafe import Markup
 
 from dwd.api.console.options import ROOT
 from dwd.base.escaping import escape_invisible, escape_lines
-from dwd.base.failovers import partition_in_words
+from dwd.base.failovers import describe_partition
 from dwd.base.manual import help_command
 from dwd.base.step_titles import step_title
 from dwd.base.units import (
     counted,
     first_few,
+    floor_percent,
     format_bytes,
     format_duration,
     format_instant,
     format_time,
-    percent_down,
-    time_left,
+    format_time_left,
 )
 from dwd.meta.core.control.iam.entities import STS_USER
 
@@ -66,7 +66,7 @@ def get_optional_field(message: Any, name: str) -> Any:
 
 
 def percent(share: float | None, digits: int = 0) -> str:
-    return UNKNOWN if share is None else f"{percent_down(share, digits):.{digits}f}\N{NO-BREAK SPACE}%"
+    return UNKNOWN if share is None else f"{floor_percent(share, digits):.{digits}f}\N{NO-BREAK SPACE}%"
 
 
 def fill_tone(used: float) -> str:
@@ -149,7 +149,7 @@ FILTERS: dict[str, Callable[..., Any]] = {
     "fill_tone": fill_tone,
     "first_few": first_few,
     "json_rows": json_rows,
-    "left": _allow_unknown(time_left),
+    "left": _allow_unknown(format_time_left),
     "marked": render_markdown,
     "moment": render_time,
     "number": _allow_unknown("{:,.0f}".format),
@@ -158,7 +158,7 @@ FILTERS: dict[str, Callable[..., Any]] = {
     "percent": percent,
     "prose": render_message,
     "step_title": step_title,
-    "partition_in_words": partition_in_words,
+    "partition_in_words": describe_partition,
     "help_command": help_command,
     "sentence": format_sentence,
     "tame": escape_invisible,

@@ -107,7 +107,7 @@ class Live:
         self.wake_streams()
         await self._tasks.close()
 
-    async def events(
+    async def stream_events(
         self, session: Session, view: View, parts: Iterable[tuple[Page, Part]]
     ) -> AsyncGenerator[bytes, None]:
         """Yields an empty chunk once the stream is admitted, and then its events. Raises Busy."""

@@ -52,7 +52,7 @@ class OidcClient:
         }
         return str(URL(await self._find_endpoint(through, "authorization_endpoint")).update_query(query))
 
-    async def redeem(
+    async def redeem_code(
         self, through: SignOnProvider, verifier: str, redirect_uri: str, answer: Mapping[str, str]
     ) -> oidc.Claims:
         """Exchanges an authorization code for verified claims. `answer` is the query of the provider's redirect."""

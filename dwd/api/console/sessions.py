@@ -94,7 +94,7 @@ class Sessions:
             raise Unauthenticated("console.ended", f"the session ended because {session.ended}", hint=SIGN_IN_AGAIN)
         return role
 
-    def require_right(self, session: Session) -> None:
+    def require_download_allowed(self, session: Session) -> None:
         """Checks that a running download may continue. An idle timeout does not stop it.
 
         Raises Unauthenticated or PermissionDenied.

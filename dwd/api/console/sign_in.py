@@ -20,7 +20,7 @@ from dwd.base.units import counted
 from dwd.base.validation.rates import Rate, Rates
 from dwd.meta.core.control.api_tokens import SINGLE_SIGN_ON
 from dwd.meta.core.control.rows import ApiTokenRow
-from dwd.net.keys.api_tokens import id_of
+from dwd.net.keys.api_tokens import parse_token_id
 from dwd.net.pki.peers import Peer
 from dwd.objects.iam.oidc import Claims
 
@@ -49,7 +49,7 @@ class SignIn:
             return peer, peer.name
         self._enforce_rate_limit(self._attempts, address)
         secret, user = form["key"].strip(), form["user"].strip().encode()
-        row, _ = await self._context.tokens.find(id_of(secret) or "", fresh=False)
+        row, _ = await self._context.tokens.find(parse_token_id(secret) or "", fresh=False)
         try:
             row = require_valid_token(secret, row, None, self._clock.unix_ms())
         except Unauthenticated:
@@ -72,7 +72,7 @@ class SignIn:
         """Completes the OIDC code flow. Returns the caller and the display name."""
         sign_on = self._require_sign_on(address)
         selected = sign_on.provider(provider)
-        claims = await self._client.redeem(selected, cookie.partition(".")[0], redirect_uri, query)
+        claims = await self._client.redeem_code(selected, cookie.partition(".")[0], redirect_uri, query)
         row, _ = await sign_on.sign_in(selected, claims)
         return bearer_of(row), row.name
 

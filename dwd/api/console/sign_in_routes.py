@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from urllib.parse import unquote
 
-from dwd.api.admin.rpc.middleware.interceptor import identify
+from dwd.api.admin.rpc.middleware.interceptor import record_caller
 from dwd.api.console import browsers
 from dwd.api.console.context import ConsoleContext
 from dwd.api.console.frame import Frame
@@ -27,7 +27,7 @@ from dwd.api.rest.mounts import MountRequest
 from dwd.api.s3.exchange import Reply
 from dwd.api.s3.middleware import run_request
 from dwd.base.errors import Conflict, DwError, NotFound
-from dwd.net.keys.api_tokens import id_of
+from dwd.net.keys.api_tokens import parse_token_id
 from dwd.net.middleware.request import Effect, Request
 from dwd.net.pki.peers import Peer
 from dwd.runtime.observability.refusals import Refusals
@@ -60,7 +60,11 @@ class SignInRoutes:
             form = await read_form(incoming)
             authenticate = partial(self._sign_in.identify, form, address)
             return await self._start_session(
-                incoming, authenticate, _sanitize_redirect(form["next"]), before, id_of(form["key"].strip()) or ""
+                incoming,
+                authenticate,
+                _sanitize_redirect(form["next"]),
+                before,
+                parse_token_id(form["key"].strip()) or "",
             )
         if path.startswith(OIDC) and head.method == "GET":
             return await self._serve_code_flow(incoming, path, before)
@@ -82,7 +86,7 @@ class SignInRoutes:
             url, cookie = await self._sign_in.begin_code_flow(provider, redirect_uri, go_to, address)
         except DwError as error:
             return await self._render_refusal(incoming, go_to, error)
-        cookie_header = browsers.set_cookie(name, cookie, secure=incoming.secure, seconds=AWAY_SECONDS)
+        cookie_header = browsers.build_cookie_header(name, cookie, secure=incoming.secure, seconds=AWAY_SECONDS)
         return Reply(status=303, headers={"Location": url, **cookie_header})
 
     async def _serve_device_flow(self, incoming: MountRequest, form: Arguments) -> Reply:
@@ -138,7 +142,7 @@ class SignInRoutes:
         return reply
 
     async def _admit_caller(self, request: Request, peer: Peer) -> None:
-        identify(request, peer, self._context.role_of(peer))
+        record_caller(request, peer, self._context.role_of(peer))
         await self._context.middleware.admit(request)
 
     async def _render_refusal(self, incoming: MountRequest, go_to: str, error: DwError) -> Reply:

@@ -17,7 +17,7 @@ from dataclasses import replace
 import structlog
 
 from dwd.api.admin.rpc.invoker import AdminInvoker
-from dwd.api.admin.rpc.middleware.interceptor import identify
+from dwd.api.admin.rpc.middleware.interceptor import record_caller
 from dwd.api.console import browsers
 from dwd.api.console.context import ConsoleContext
 from dwd.api.console.formats import format_sentence, with_query
@@ -141,7 +141,7 @@ class Site:
 
     async def _authorize_visit(self, incoming: MountRequest, session: Session, *, reads: bool) -> None:
         """Runs the page request through the middleware. The admin calls that it makes are checked separately."""
-        identify(incoming.request, session.peer, self.sessions.role(session))
+        record_caller(incoming.request, session.peer, self.sessions.role(session))
         action = {LIVE: "Stream", SIGN_OUT: "SignOut"}.get(incoming.head.raw_path.removesuffix("/"), VISIT)
         request = incoming.request.create_sibling(
             action, Effect.SIGN_IN if action == "SignOut" and not reads else Effect.LOOK
@@ -193,7 +193,7 @@ class Site:
         page, view = self._find_route(incoming, session, "GET", path, dict(reversed(parse_query(query))))
         if isinstance(page, TransferRoute):
             raise NotFound("console.no_page", "page not found", hint="choose a page from the menu")
-        events = self.live.events(session, view, _list_parts(page))
+        events = self.live.stream_events(session, view, _list_parts(page))
         await anext(events)
         return Reply(headers={"Content-Type": "text/event-stream", "X-Accel-Buffering": "no"}, stream=events)
 
@@ -227,7 +227,7 @@ class Site:
         async with aclosing(chunks):
             yield b""
             async for chunk in chunks:
-                self.sessions.require_right(session)
+                self.sessions.require_download_allowed(session)
                 yield chunk
 
     def _changed(self) -> None:

@@ -20,7 +20,7 @@ from dwd.meta.core.control.rows import ApiTokenRow, Standing, UserRow
 from dwd.meta.freshness import Freshness
 from dwd.meta.view import ControlView
 from dwd.net.http.proxies import Sender
-from dwd.net.keys.api_tokens import id_of, matches_token_digest
+from dwd.net.keys.api_tokens import matches_token_digest, parse_token_id
 from dwd.net.pki.peers import Peer, PeerKind
 from dwd.objects.access.facts import RequestFacts
 from dwd.objects.access.rights import Rights
@@ -92,7 +92,7 @@ class Authenticator:
         caller = _build_caller(row, user, facts, await self._tokens.rights_of(row.user) if row.user else None)
         return Principal(peer=bearer_of(row), caller=caller, role=row.role, scopes=row.scopes)
 
-    async def confirm(self, principal: Principal) -> None:
+    async def revalidate(self, principal: Principal) -> None:
         """Checks that the caller's token is still valid and has the same rights.
 
         Raises Unauthenticated if not, or Unavailable.
@@ -109,7 +109,7 @@ def read_authorization(header: str) -> tuple[str, str]:
     scheme, _, secret = header.partition(" ")
     if not scheme:
         raise Unauthenticated("rest.no_token", "the request has no token")
-    token = id_of(secret.strip()) if scheme.lower() == "bearer" else None
+    token = parse_token_id(secret.strip()) if scheme.lower() == "bearer" else None
     if token is None:
         raise Unauthenticated("rest.bad_token", "the Authorization header does not contain a valid token for this API")
     return token, secret.strip()

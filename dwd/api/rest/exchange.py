@@ -23,10 +23,10 @@ from dwd.base.errors import InvalidArgument, InvariantViolation, PermissionDenie
 from dwd.base.frozen import frozen
 from dwd.base.validation.fields import Refusal, TextField, declare
 from dwd.base.validation.json_read import Json, read_json
-from dwd.base.validation.rules import UTF8, length
+from dwd.base.validation.rules import UTF8, length_rule
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Effect, Request
-from dwd.objects.access.token_scopes import Need, covers_bucket, require
+from dwd.objects.access.token_scopes import Need, covers_bucket, require_token_access
 from dwd.objects.ports import Objects
 from dwd.objects.s3protocol.signing import UNSIGNED_PAYLOAD
 from dwd.objects.values import Caller
@@ -42,7 +42,7 @@ IDEMPOTENCY_KEY = declare(
     TextField(
         name="rest.Idempotency-Key",
         about="A client-chosen id that makes a request safe to retry.",
-        rules=(length(1, IDEMPOTENCY_CHARACTERS_MAX), UTF8),
+        rules=(length_rule(1, IDEMPOTENCY_CHARACTERS_MAX), UTF8),
         refusal=Refusal(code="rest.idempotency_key"),
     )
 )
@@ -110,13 +110,13 @@ class Exchange:
 
         Raises PermissionDenied. See `dwd.objects.access.token_scopes`.
         """
-        require(self.bearer.role, self.bearer.scopes, need, bucket, start)
+        require_token_access(self.bearer.role, self.bearer.scopes, need, bucket, start)
 
     def require_bucket_scope(self, need: Need, bucket: str) -> None:
         """Raises PermissionDenied unless the token covers part of the bucket. Keys must be checked separately."""
-        require(self.bearer.role, (), need, bucket)
+        require_token_access(self.bearer.role, (), need, bucket)
         if not covers_bucket(self.bearer.scopes, bucket):
-            require(self.bearer.role, self.bearer.scopes, need, bucket)
+            require_token_access(self.bearer.role, self.bearer.scopes, need, bucket)
 
     def require_user(self) -> None:
         """Raises PermissionDenied rest.no_user for an operator's token, which has no user to own resources."""
@@ -127,14 +127,14 @@ class Exchange:
                 hint="use a token with the role writer",
             )
 
-    async def document(self, model: type[BodyT], bytes_max: int) -> BodyT:
+    async def read_document(self, model: type[BodyT], bytes_max: int) -> BodyT:
         """Reads the JSON body and validates it against `model`.
 
-        Raises InvalidArgument rest.bad_body, and the errors of `json_object`.
+        Raises InvalidArgument rest.bad_body, and the errors of `read_json_object`.
         """
-        return model.parse(await self.json_object(bytes_max))
+        return model.parse(await self.read_json_object(bytes_max))
 
-    async def json_object(self, bytes_max: int) -> dict[str, Json]:
+    async def read_json_object(self, bytes_max: int) -> dict[str, Json]:
         """Reads the body as a JSON object. An empty body gives an empty object.
 
         Raises InvalidArgument rest.media_type, rest.bad_body or validation.json, and the errors of `body`.

@@ -64,4 +64,4 @@ class RestOptions:
             peer = replace(peer, proxy_tls=True)
         elif peer.tls_version:
             return peer
-        return self.proxies.client_of(peer, headers) if self.proxies and not self.tcp_proxies else peer
+        return self.proxies.resolve_client(peer, headers) if self.proxies and not self.tcp_proxies else peer

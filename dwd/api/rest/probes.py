@@ -33,7 +33,7 @@ _WEIGHT: Schema = {
 _UPGRADED = "this region's clients are redirected during an upgrade; see `dwctl upgrade regions status`"
 
 
-def probes(health: Health) -> tuple[Endpoint, ...]:
+def build_probe_endpoints(health: Health) -> tuple[Endpoint, ...]:
     return (
         Endpoint(
             operation=_declare_probe("live", "Check whether this process is healthy"), handle=_make_handler(health.live)

@@ -51,9 +51,9 @@ class Scrapes:
         form = Form.OPENMETRICS if openmetrics > 0 and openmetrics >= plain else Form.PROMETHEUS
         encodings = _parse_weights(exchange.head.headers.get("accept-encoding", ""))
         by_bucket = exchange.local or exchange.context.options.public_bucket_metrics
-        return await self.reply(form, gzip=encodings.get("gzip", 0.0) > 0, by_bucket=by_bucket)
+        return await self.build_reply(form, gzip=encodings.get("gzip", 0.0) > 0, by_bucket=by_bucket)
 
-    async def reply(self, form: Form, *, gzip: bool, by_bucket: bool = False) -> Reply:
+    async def build_reply(self, form: Form, *, gzip: bool, by_bucket: bool = False) -> Reply:
         """Returns all metrics recorded before this call, including those of gateway workers."""
         text = await self._render_fresh(form, gzip=gzip, by_bucket=by_bucket)
         headers = {"Content-Type": form.value, "Vary": "Accept, Accept-Encoding"}
@@ -69,7 +69,7 @@ class Scrapes:
                 text = self._newest.get((form, gzip, by_bucket))
                 if text is None or text.number <= stale or not text.pieces:
                     self._renders_started += 1
-                    await increments.gather()
+                    await increments.gather_process_metrics()
                     pieces = await run_in_steps(render(form, gzip=gzip, by_bucket=by_bucket, also=STANDARD))
                     text = self._newest[form, gzip, by_bucket] = _Rendering(self._renders_started, pieces)
                 return text

@@ -39,7 +39,7 @@ from dwd.base.slo.meter import SloMeter
 from dwd.base.slo.objectives import RequestClass
 from dwd.base.validation.rates import Rates
 from dwd.net.http.drain import drain
-from dwd.net.http.http import HttpLimits, HttpServer, can_keep_alive, joined_headers, sender_of
+from dwd.net.http.http import HttpLimits, HttpServer, can_keep_alive, join_headers, sender_of
 from dwd.net.http.limiter import ConnectionLimiter
 from dwd.net.http.listener import Listener
 from dwd.net.http.protocol import BUSY_RESPONSE
@@ -176,7 +176,7 @@ class RestServer:
     async def _serve(self, request: web.BaseRequest) -> web.StreamResponse:
         started = self._clock.monotonic()
         record = AccessRecord(request_id=self._next_id(), method=request.method, sender=sender_of(request))
-        headers = joined_headers(request)
+        headers = join_headers(request)
         body = SocketBody(
             request,
             expects_continue=headers.get("expect", "").lower() == "100-continue",

@@ -107,9 +107,9 @@ class AccessLogs:
                 yield
 
     def _buffer_access(self, access: Access) -> None:
-        self.keep_line(access.bucket, format_access_line(access))
+        self.buffer_line(access.bucket, format_access_line(access))
 
-    def take_lines(self, size: int) -> list[tuple[str, bytes]]:
+    def pop_lines(self, size: int) -> list[tuple[str, bytes]]:
         """Removes and returns about `size` bytes of (bucket, line) pairs, for another process to deliver."""
         batch, target_bytes = list[tuple[str, bytes]](), self._kept - size
         for bucket, waiting in list(self._lines.items()):
@@ -122,7 +122,7 @@ class AccessLogs:
                 del self._lines[bucket], self._due[bucket], self._sizes[bucket]
         return batch
 
-    def keep_line(self, bucket: str, found: bytes) -> None:
+    def buffer_line(self, bucket: str, found: bytes) -> None:
         """Buffers a formatted line for the bucket's next log object."""
         self._lines.setdefault(bucket, deque()).append(found)
         self._due.setdefault(bucket, self._clock.monotonic() + self._keep_seconds)

@@ -20,7 +20,7 @@ from contextlib import aclosing, asynccontextmanager
 from typing import Protocol
 
 from dwd.api.s3.core.chunked import ChunkData, ChunkedDecoder, Event
-from dwd.api.s3.core.payload import PUT_BYTES_MAX, Framing, PayloadPlan, too_large
+from dwd.api.s3.core.payload import PUT_BYTES_MAX, Framing, PayloadPlan, entity_too_large_error
 from dwd.api.s3.core.pieces import Pieces
 from dwd.api.s3.core.verification import ChunkSigning, Verifier
 from dwd.api.s3.document_buffers import DOCUMENTS
@@ -300,7 +300,11 @@ class UploadBody:
         events: list[Event] = []
         while (event := await self._read_event()) is not None:
             if isinstance(event, ChunkData):
-                raise _too_long_error() if self._length is not None else too_large(self._taken + len(event.data))
+                raise (
+                    _too_long_error()
+                    if self._length is not None
+                    else entity_too_large_error(self._taken + len(event.data))
+                )
             events.append(event)
         return events
 

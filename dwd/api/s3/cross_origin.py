@@ -20,7 +20,7 @@ The pattern "http*" makes the response echo the origin instead of "*", as reques
 """
 
 
-def preflight(objects: Objects, head: RequestHead) -> Reply:
+def handle_preflight(objects: Objects, head: RequestHead) -> Reply:
     """Answers an unsigned CORS preflight request. Raises InvalidArgument, PermissionDenied."""
     method = head.headers.get("access-control-request-method", "")
     if not head.headers.get("origin") or not method:

@@ -54,7 +54,7 @@ class Selection:
     """An empty string selects the latest version."""
 
     @property
-    def whole(self) -> bool:
+    def is_whole_object(self) -> bool:
         return self.wanted is None and self.part is None
 
 
@@ -86,23 +86,23 @@ async def open_object(request: ReadRequest, selection: Selection, conditions: Re
         # A condition that fails takes precedence over a range that cannot be satisfied.
         info = await _head_object(request, selection)
         if conditions.evaluate(info) is ReadResult.NOT_MODIFIED:
-            return not_modified(info)
+            return not_modified_reply(info)
         raise
     if conditions is not UNCONDITIONAL and conditions.evaluate(reader.info) is ReadResult.NOT_MODIFIED:
-        return not_modified(reader.info)
+        return not_modified_reply(reader.info)
     if byte_range is not None and selection.if_range and not _matches_if_range(selection.if_range, reader.info):
         raise Unavailable("gateway.object_changed", "The object changed while it was being opened.")
     return reader
 
 
-def not_modified(info: ObjectInfo) -> Reply:
+def not_modified_reply(info: ObjectInfo) -> Reply:
     headers = {"ETag": f'"{info.etag}"', "Last-Modified": http_date(info.modified_unix_ms // 1_000)}
     if "cache-control" in info.headers.system:
         headers["Cache-Control"] = info.headers.system["cache-control"]
     return Reply(status=304, headers=headers)
 
 
-async def content_reply(reader: ObjectReader, status: int, headers: Mapping[str, str]) -> Reply:
+async def build_content_reply(reader: ObjectReader, status: int, headers: Mapping[str, str]) -> Reply:
     """Returns a reply with the reader's content. Raises whatever reading the first piece raises."""
     length = reader.range.end - reader.range.start
     if length <= SMALL_BODY_BYTES:

@@ -16,7 +16,7 @@ _SIGNATURES = frozenset({"X-Amz-Signature", "Signature"})
 """Signatures are dropped from redirects: they are valid only for this host, and must not reach logs."""
 
 
-def redirection(exchange: Exchange, error: DwError) -> Conflict | None:
+def find_region_redirect(exchange: Exchange, error: DwError) -> Conflict | None:
     """Returns a redirect to raise instead of `error`, if one applies. Its location is a path-style URL."""
     head = exchange.head
     if error.code not in _SERVED_ELSEWHERE or error.fields.get("bucket", head.bucket) != head.bucket:

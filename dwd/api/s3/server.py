@@ -24,11 +24,11 @@ from dwd.api.s3 import native_crc64, telemetry
 from dwd.api.s3.access_logs import AccessLogs, build_access_entry
 from dwd.api.s3.authentication import Authenticator, Identity
 from dwd.api.s3.body import BodySource
-from dwd.api.s3.core.head import RequestHead, check_headers, parse_head, website_head
+from dwd.api.s3.core.head import RequestHead, check_headers, parse_head, parse_website_head
 from dwd.api.s3.core.object_headers import reject_unsupported_headers
 from dwd.api.s3.core.query_headers import with_query_headers
 from dwd.api.s3.core.routing import Operation, route
-from dwd.api.s3.cross_origin import preflight, with_cors
+from dwd.api.s3.cross_origin import handle_preflight, with_cors
 from dwd.api.s3.error_replies import build_overload_response, error_reply
 from dwd.api.s3.exchange import Exchange, LoadIssuer, Reply
 from dwd.api.s3.main_server import MainServer, OtherRegions
@@ -40,7 +40,7 @@ from dwd.api.s3.minio.options import check_options
 from dwd.api.s3.operations.table import HANDLERS
 from dwd.api.s3.options import GatewayOptions
 from dwd.api.s3.overload import OverloadQueue
-from dwd.api.s3.redirects import redirection
+from dwd.api.s3.redirects import find_region_redirect
 from dwd.api.s3.reply_writer import send
 from dwd.api.s3.request_limiter import RequestLimiter, Ticket
 from dwd.api.s3.socket_body import SocketBody
@@ -52,7 +52,7 @@ from dwd.base.errors import Busy, DwError, InvalidArgument, Unavailable
 from dwd.base.slo.meter import SloMeter
 from dwd.base.validation.rates import Rates
 from dwd.net.http.drain import drain
-from dwd.net.http.http import HttpLimits, HttpServer, can_keep_alive, joined_headers, sender_of
+from dwd.net.http.http import HttpLimits, HttpServer, can_keep_alive, join_headers, sender_of
 from dwd.net.http.limiter import ConnectionLimiter, grouped
 from dwd.net.http.listener import Listener
 from dwd.net.middleware.chain import Middleware
@@ -176,8 +176,8 @@ class S3Server:
 
     async def _serve_request(self, request: web.BaseRequest) -> web.StreamResponse:
         started = self._clock.monotonic()
-        headers, sender, proxies = joined_headers(request), sender_of(request), self._options.proxies
-        client = sender if proxies is None else proxies.client_of(sender, headers)
+        headers, sender, proxies = join_headers(request), sender_of(request), self._options.proxies
+        client = sender if proxies is None else proxies.resolve_client(sender, headers)
         record = AccessRecord(request_id=self._generate_id(), method=request.method, sender=client)
         body = SocketBody(
             request,
@@ -259,7 +259,7 @@ class S3Server:
             if self._main_server is not None:
                 return await self._main_server.carry_out(target, headers, body, record)
             return answer_endpoint(target, self.health)
-        site = website_head(record.method, target, headers, self._options.website_domain)
+        site = parse_website_head(record.method, target, headers, self._options.website_domain)
         head = site or resolve_target(self._objects, parse_head(record.method, target, headers, self._options.domains))
         record.bucket, record.key = head.bucket[:64], head.key
         if head.pairs:
@@ -269,7 +269,7 @@ class S3Server:
         if self._main_server is not None and (self._main_server.is_needed(head, operation) or wants_metadata(head)):
             return await self._admit_reply(await self._main_server.carry_out(target, headers, body, record), record)
         if operation is Operation.PREFLIGHT:
-            return preflight(self._objects, head)
+            return handle_preflight(self._objects, head)
         request = build_middleware_request(head, operation, record)
         identity: Identity | None = None
         if self._main_server is not None:
@@ -332,7 +332,7 @@ class S3Server:
                 await require_unambiguous(exchange, head.bucket, head.sent_key, head.query.get("versionId", ""))
             reply = await HANDLERS[operation](exchange)
         except DwError as error:
-            if (redirect := redirection(exchange, error)) is None:
+            if (redirect := find_region_redirect(exchange, error)) is None:
                 raise
             raise redirect from error
         return await self._admit_reply(reply, record) if record.method == "GET" else reply

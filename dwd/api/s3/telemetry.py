@@ -222,7 +222,7 @@ def count_request(meter: SloMeter, record: AccessRecord, seconds: float, classes
 def _count_for_bucket(record: AccessRecord, seconds: float) -> None:
     """Records per-bucket metrics. A name becomes a label only after a success proves that the bucket exists."""
     outcome = "ok" if 200 <= record.status < 400 else "failed" if record.status >= 500 else "refused"
-    bucket = BUCKETS.label(record.bucket, 1 if outcome == "ok" or BUCKETS.is_tracked(record.bucket) else 0)
+    bucket = BUCKETS.count_and_label(record.bucket, 1 if outcome == "ok" or BUCKETS.is_tracked(record.bucket) else 0)
     _BUCKET_REQUESTS.add(1, bucket=bucket, outcome=outcome)
     _BUCKET_SECONDS.record(seconds, bucket=bucket)
     if record.bytes_in:

@@ -108,7 +108,7 @@ class Classification:
         """
         return frozenset(label.data_class for label in self.labels if key is None or key.startswith(label.prefix))
 
-    def kept_until(self, classes: Classes, written_unix_ms: int) -> int:
+    def retention_end_ms(self, classes: Classes, written_unix_ms: int) -> int:
         """Returns when the retention of an object version with these classes ends, in Unix ms, or 0 if none applies."""
         seconds = max(
             (retention.seconds for retention in self.retentions if retention.data_class in classes), default=0
@@ -119,7 +119,7 @@ class Classification:
         """Returns the retention of a class; 0 where it has none."""
         return next((retention.seconds for retention in self.retentions if retention.data_class is data_class), 0)
 
-    def hold_on(self, classes: Classes) -> Hold | None:
+    def find_hold(self, classes: Classes) -> Hold | None:
         """Returns one of the legal holds on these classes."""
         return next((hold for hold in self.holds if hold.data_class in classes), None)
 
@@ -127,7 +127,7 @@ class Classification:
 UNCLASSIFIED = Classification()
 
 
-def strictest(classes: Iterable[DataClass]) -> Classes:
+def strictest_classes(classes: Iterable[DataClass]) -> Classes:
     """Returns the highest-ranked classes, which users see as the object's class."""
     distinct = frozenset(classes)
     return frozenset(

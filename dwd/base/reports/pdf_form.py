@@ -78,7 +78,7 @@ class _Text(Flowable):
         parts = (self._lines[:count], self._lines[count:]) if count > 0 else ()
         return [_Text(part, self._style, self.width) for part in parts]
 
-    def parts(self) -> list[_Text]:
+    def split_into_rows(self) -> list[_Text]:
         starts = range(0, len(self._lines), _ROW_LINES)
         return [_Text(self._lines[start : start + _ROW_LINES], self._style, self.width) for start in starts]
 
@@ -121,7 +121,10 @@ def _build_table(fonts: SystemFonts, section: Section) -> Any:
     widths += [bar_width] if section.bars else []
 
     def build_cells(row: Sequence[str], style: _Style) -> list[list[Any]]:
-        return [_build_text(fonts, text, style, widths[column] - _PADDING).parts() for column, text in enumerate(row)]
+        return [
+            _build_text(fonts, text, style, widths[column] - _PADDING).split_into_rows()
+            for column, text in enumerate(row)
+        ]
 
     body = [build_cells(row, _BODY) for row in section.rows]
     for row, bar in zip(body, section.bars, strict=bool(section.bars)):

@@ -71,7 +71,7 @@ class Proposal:
             if before.value != after.value != setting.of(self.after):
                 yield setting, after
 
-    def dangers(self) -> list[str]:
+    def list_warnings(self) -> list[str]:
         """Returns warnings about the change's irreversible effects."""
         changed = (effect for effect in self.effects() if effect.before.value != effect.after.value)
         return [

@@ -49,7 +49,7 @@ def read_json(data: bytes, *, bytes_max: int, depth_max: int = DEPTH_MAX, values
         text = data.decode()
     except UnicodeDecodeError as error:
         raise invalid_json_error("encoding", UTF8.allowed, at=error.start) from None
-    return (yield from _Reader(text, depth_max, values_max).document())
+    return (yield from _Reader(text, depth_max, values_max).parse_document())
 
 
 def invalid_json_error(rule: str, allowed: str, *, at: int) -> InvalidArgument:
@@ -72,7 +72,7 @@ class _Reader:
         self._token_value: Json = None
         """The value of the last string or scalar token."""
 
-    def document(self) -> Work[Json]:
+    def parse_document(self) -> Work[Json]:
         value = yield from self._parse_value(self._read_token(), 0)
         if self._read_token() != _END:
             raise self._syntax_error("the end of the document")

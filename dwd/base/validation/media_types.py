@@ -22,7 +22,7 @@ def normalize_media_type(declared: str) -> str:
     return match[1].lower() if match else ""
 
 
-def check_allowed(text: str) -> str:
+def parse_type_pattern(text: str) -> str:
     """Validates and lowercases an allowlist pattern: `image/png`, `image/*`, `application/*+json` or `*/*`.
 
     Raises InvalidArgument validation.media_type.

@@ -19,7 +19,7 @@ _RESERVED_ON_WINDOWS = frozenset(
 )
 
 
-def stays_below(path: str) -> bool:
+def stays_below_root(path: str) -> bool:
     """Returns whether `path` stays below its root, by the rule that AWS uses."""
     if ".." not in path:
         return True
@@ -62,7 +62,7 @@ def _is_plain(path: str) -> bool:
 
 
 STAYS_BELOW = Rule(
-    name="traversal", allowed="a path whose .. elements stay below its root: a/../b, not ../b", holds=stays_below
+    name="traversal", allowed="a path whose .. elements stay below its root: a/../b, not ../b", holds=stays_below_root
 )
 PLAIN_PATH = Rule(
     name="traversal",

@@ -48,7 +48,7 @@ class Pattern:
         self.text = text
         self._size = size
 
-    def steps(self, text: str) -> int:
+    def estimate_steps(self, text: str) -> int:
         """Returns the worst-case cost of matching `text`, roughly in microseconds."""
         return self._size * len(text) // WORK_A_STEP
 

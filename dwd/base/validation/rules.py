@@ -29,7 +29,7 @@ class Rule:
     """Returns numeric details about a rejected string, for its error."""
 
 
-def length(at_least: int, at_most: int) -> Rule:
+def length_rule(at_least: int, at_most: int) -> Rule:
     """Returns a rule that limits the length in characters."""
     return Rule(
         name="length",
@@ -38,7 +38,7 @@ def length(at_least: int, at_most: int) -> Rule:
     )
 
 
-def utf8_bytes(at_most: int) -> Rule:
+def byte_length_rule(at_most: int) -> Rule:
     """Returns a rule that limits the length in UTF-8 bytes.
 
     List it after the `UTF8` rule, because it cannot check text that fails to encode.

@@ -9,7 +9,7 @@ from pathlib import Path
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId
 from dwd.blocks.devices.marker import Lock, lock_directory
-from dwd.blocks.devices.volumes.sizes import ALLOCATE_BYTES, RESERVE_SHARE, VOLUME_BYTES, Sizes, sizes_of
+from dwd.blocks.devices.volumes.sizes import ALLOCATE_BYTES, RESERVE_SHARE, VOLUME_BYTES, Sizes, compute_device_sizes
 from dwd.runtime.journal.writer import QUEUE_BYTES_MAX
 
 CLOSE_SECONDS = 5.0
@@ -68,7 +68,7 @@ class DeviceOptions:
 
     def sizes(self, total: int) -> Sizes:
         """Returns the volume and reserve sizes for a file system of `total` bytes."""
-        return sizes_of(
+        return compute_device_sizes(
             total,
             volume_bytes=self.volume_bytes,
             allocate_bytes=self.allocate_bytes,

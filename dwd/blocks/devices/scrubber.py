@@ -183,7 +183,7 @@ def _verify(volumes: Volumes, key: FragmentKey, place: Place) -> DwError | None:
             file.drop_cache(place.offset, place.bytes)
         check(key, place, content)
     except (Corrupt, StorageFailed) as error:
-        return error if volumes.place_of(key) == place else None
+        return error if volumes.find_place(key) == place else None
     index = volumes.index
     if index.find(key) != place and index.list_in_volume(place.segment, place.offset, 1) == [(key, place)]:
         raise IndexDamaged("blocks.index_damaged", "the index finds a fragment by location but not by key")

@@ -19,7 +19,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Conflict, DwError, InvariantViolation, NotFound, OutcomeUnknown
 from dwd.base.ids import BlockId, GroupId, stamp_of
 from dwd.base.limits import BLOCK_COPY_SECONDS_MAX
-from dwd.blocks.members import cut_member
+from dwd.blocks.members import extract_member
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.goals import policy_of
 from dwd.blocks.ports import BlockStore
@@ -174,7 +174,7 @@ class BundleRewriter:
         If the commit's outcome is unknown, the new block is kept. The orphan sweep deletes it if no row references it.
         """
         owner, members = Owner(bucket=bucket.name, key=key), [owned.member for owned in moving]
-        live_data = b"".join([cut_member(data, member) for member in members])
+        live_data = b"".join([extract_member(data, member) for member in members])
         policy = policy_of(bucket, self._meta.view.topology())
         try:
             new = await self._store.write(

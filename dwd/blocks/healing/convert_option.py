@@ -8,7 +8,7 @@ from dwd.blocks.placement.core.conversion import is_auto
 from dwd.blocks.placement.settings import AUTO_CONVERT
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
-from dwd.meta.core.control.settings.compatible import commands_for
+from dwd.meta.core.control.settings.compatible import build_setting_commands
 from dwd.meta.jobs.kinds import RunningJob
 
 
@@ -37,5 +37,7 @@ def _is_off(meta: MetaClient, bucket: str) -> bool:
 
 async def _write_setting(meta: MetaClient, job: RunningJob, value: str) -> None:
     edit = SettingEdit(key=AUTO_CONVERT.key(bucket=job.arguments["bucket"]), value=value)
-    for command in commands_for(ChangeSettings(edits=(edit,), by="bucket.profile"), meta.version(CONTROL_GROUP)):
+    for command in build_setting_commands(
+        ChangeSettings(edits=(edit,), by="bucket.profile"), meta.version(CONTROL_GROUP)
+    ):
         await job.control(command)

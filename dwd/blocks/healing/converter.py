@@ -22,7 +22,7 @@ from dwd.blocks.healing.repair_result import Outcome, RepairResult
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.profiles import Profile, parse_scheme
 from dwd.blocks.placement.topology import DeviceHealth, Topology
-from dwd.blocks.store import ErasureBlockStore, encode_block, memory_of
+from dwd.blocks.store import ErasureBlockStore, encode_block, estimate_block_memory
 from dwd.blocks.write_faults import NO_PLACEMENT
 from dwd.blocks.writer import Encoded
 from dwd.meta.catalogue import BlockCatalogue
@@ -59,7 +59,7 @@ class Converter:
         self._semaphores = {purpose: asyncio.Semaphore(AT_ONCE) for purpose in (Purpose.REPAIR, Purpose.URGENT)}
         self._store, self._topology, self._fragments, self._catalogue = store, topology, fragments, catalogue
         self._find_nearly_full, self._clock = find_nearly_full, clock
-        self._readers = {purpose: store.repair_reader(purpose) for purpose in self._semaphores}
+        self._readers = {purpose: store.create_repair_reader(purpose) for purpose in self._semaphores}
         self._nearly_full: Collection[DeviceId] = ()
         self._check_space_at = 0.0
 
@@ -117,7 +117,9 @@ class Converter:
             return await self._clear_wanted(group, owned.stored, deadline)
         old, owner, layout = owned.stored, Owner(bucket=owned.bucket, key=owned.key), self._topology.layout()
         block = await self._choose_block_id(parse_scheme(old.profile), scheme, layout)
-        async with self._store.background.hold(memory_of(scheme, old.length), deadline=deadline, line=Converter):
+        async with self._store.background.hold(
+            estimate_block_memory(scheme, old.length), deadline=deadline, line=Converter
+        ):
             views = await self._readers[purpose].read(old, owner=owner, offset=0, length=old.length, deadline=deadline)
             encoded = encode_block(block, scheme, b"".join(views), layout, owner)
             del views

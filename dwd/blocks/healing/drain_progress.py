@@ -65,7 +65,7 @@ async def count_remaining_blocks(
     sample_stride = min(STRIDE_MAX, sum(counts.blocks for counts in shards.values()) // SAMPLE_ROWS)
     epochs = {use.epoch for counts in shards.values() for use in counts.epochs if use.blocks}
     layouts = {epoch: _require_layout(topology, epoch) for epoch in epochs}
-    slots = {epoch: slots_of(layout, wanted) for epoch, layout in layouts.items()}
+    slots = {epoch: encode_device_slots(layout, wanted) for epoch, layout in layouts.items()}
     remaining = Remaining()
     for stride in (sample_stride, 0) if sample_stride > 1 else (0,):
         for group, counts in shards.items():
@@ -128,7 +128,7 @@ async def _count_handed_off(
     return total
 
 
-def slots_of(layout: Layout, devices: Iterable[DeviceId]) -> tuple[bytes, ...]:
+def encode_device_slots(layout: Layout, devices: Iterable[DeviceId]) -> tuple[bytes, ...]:
     """Returns the devices' slots in each partition, encoded for `CountPlaced`.
 
     Element r has one byte per partition: the r-th slot that any of the devices occupies, or NOWHERE.

@@ -169,7 +169,7 @@ class GcWorker:
             self._idle_seconds = self._options.idle_seconds
         elif answer.rows and not answer.more:
             initial_delay = self._options.idle_seconds
-            self._idle_seconds = backoff.doubled(
+            self._idle_seconds = backoff.double_pause(
                 self._idle_seconds, initial_delay, max(IDLE_SECONDS_MAX, initial_delay)
             )
         self._rests_until[group] = now + self._options.idle_seconds
@@ -180,7 +180,7 @@ class GcWorker:
         intact = [row for row in rows if row.stored.block not in self._waiting]
         if self._pins is None or not intact:
             return set()
-        return await self._pins.find_kept(
+        return await self._pins.find_blocks_to_keep(
             intact, lambda stored: () if is_remote_tier(stored.profile) else self._find_holders(stored) or ()
         )
 

@@ -85,7 +85,7 @@ class HealQueue:
     def __len__(self) -> int:
         return len(self._items)
 
-    def offer(self, item: Item) -> bool:
+    def try_enqueue(self, item: Item) -> bool:
         """Queues the block unless its repair is deferred or in progress.
 
         Returns False if the queue is full and has no less urgent repair to evict.
@@ -183,7 +183,7 @@ class HealQueue:
         self.retries += block is None
         chosen = list(self.parked) if block is None else [block] if block in self.parked else []
         for block_id in chosen:
-            _ = self.offer(self.parked.pop(block_id).item)
+            _ = self.try_enqueue(self.parked.pop(block_id).item)
         return len(chosen)
 
     def requeue_due(self) -> int:
@@ -194,7 +194,7 @@ class HealQueue:
             for deferred in self.parked.values()
             if deferred.again_at <= now and deferred.item.block not in self
         ]
-        return sum(self.offer(item) for item in ready)
+        return sum(self.try_enqueue(item) for item in ready)
 
     def __contains__(self, block: object) -> bool:
         return block in self._items or block in self._working

@@ -85,7 +85,7 @@ class Inventory:
             rest_until = now + REST_SECONDS_PER_COUNTER * len(holdings)
             self._readings[group] = _Reading(holdings=holdings, position=position, rest_until=rest_until)
 
-    async def exempt(self, group: GroupId, candidates: frozenset[Candidate]) -> None:
+    async def save_exemptions(self, group: GroupId, candidates: frozenset[Candidate]) -> None:
         """Saves the candidates that a full scan found to need no conversion.
 
         The scan is then not repeated for these candidates, even after a restart.

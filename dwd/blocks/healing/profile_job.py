@@ -45,7 +45,7 @@ from dwd.meta.core.shard.commands import ReplaceBlock, UnsealBucket, UpdateBlock
 from dwd.meta.core.shard.queries import FROM_THE_START, BucketBlocks, GetCounts, GetHoldings, Holding
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.jobs.kinds import JobPlan, LeaseLost, RunningJob
-from dwd.meta.usage import usage
+from dwd.meta.usage import iter_bucket_usage
 from dwd.runtime.pacing import TokenBucket
 
 CALL_SECONDS = 20.0
@@ -109,7 +109,7 @@ class ProfileKind:
         row = await self._read_active_bucket(arguments.get("bucket", ""))
         layout, topology = self._topology.layout(), self._meta.view.topology()
         present = policy_of(row, topology)
-        policy, convert = requested_policy(present, arguments)
+        policy, convert = parse_policy_arguments(present, arguments)
         domains, tier = layout_domains(layout), TIER.of(topology)
         before, after = choose_for_layout(present, layout, topology), validate(policy, domains, tier)
         total = 0
@@ -169,7 +169,7 @@ class ProfileKind:
 
     async def _set_policy(self, job: RunningJob) -> None:
         row = await self._read_active_bucket(job.arguments["bucket"])
-        policy, convert = requested_policy(row.policy, job.arguments)
+        policy, convert = parse_policy_arguments(row.policy, job.arguments)
         if is_auto(policy) and not convert:  # before the policy, which would start repair's conversions
             await convert_option.turn_off(self._meta, job)
         await job.control(
@@ -195,7 +195,7 @@ class ProfileKind:
     async def _require_policy(self, job: RunningJob) -> Policy:
         """Returns the bucket's policy. Raises Conflict if it is no longer the one this job set, or NotFound."""
         row = await self._read_active_bucket(job.arguments["bucket"])
-        if requested_policy(row.policy, job.arguments)[0] != row.policy:
+        if parse_policy_arguments(row.policy, job.arguments)[0] != row.policy:
             raise Conflict("bucket.policy_changed", f"the policy of bucket {row.name} was changed concurrently")
         return policy_of(row, self._meta.view.topology())
 
@@ -320,7 +320,7 @@ class ProfileKind:
 
     async def _describe_usage(self, bucket: str, rows: int) -> str:
         objects = stored = 0
-        async for held in usage(self._meta, [bucket], deadline=self._new_deadline()):
+        async for held in iter_bucket_usage(self._meta, [bucket], deadline=self._new_deadline()):
             objects, stored = objects + held.objects, stored + held.stored
         to_scan = counted(rows, "block row", commas=True)
         return f"{counted(objects, 'object', commas=True)}, {format_bytes(stored)} in blocks; {to_scan} to scan"
@@ -329,7 +329,7 @@ class ProfileKind:
         return self._clock.monotonic() + CALL_SECONDS
 
 
-def requested_policy(policy: Policy, arguments: Mapping[str, str]) -> tuple[Policy, bool]:
+def parse_policy_arguments(policy: Policy, arguments: Mapping[str, str]) -> tuple[Policy, bool]:
     """Returns `policy` updated from `arguments`, and whether to re-encode existing blocks. Raises InvalidArgument."""
     unknown = set(arguments) - ARGUMENTS
     if unknown:

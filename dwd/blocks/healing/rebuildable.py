@@ -43,7 +43,7 @@ class RebuildChecker:
         """When each check failed last, and the pause before the next one."""
 
     async def can_rebuild(self, absent: Set[DeviceId]) -> bool:
-        """Returns whether the data on the `absent` devices can be rebuilt. Raises what `RebuildCheck.passes` raises."""
+        """Returns whether the data on the `absent` devices can be rebuilt. Raises what `RebuildCheck.can_rebuild_all` raises."""
         devices, now = dict(self._topology.devices()), self._clock.monotonic()
         if devices != self._devices:
             self._devices, self._failed = devices, {}
@@ -56,9 +56,9 @@ class RebuildChecker:
         check = RebuildCheck(
             shards=self._shards, topology=self._topology, absent=absent, usable=usable, deadline=now + CHECK_SECONDS
         )
-        if await check.passes():
+        if await check.can_rebuild_all():
             return True
-        pause = backoff.doubled(pause, RETRY_SECONDS_MIN, RETRY_SECONDS_MAX)
+        pause = backoff.double_pause(pause, RETRY_SECONDS_MIN, RETRY_SECONDS_MAX)
         self._failed[frozenset(absent)] = (self._clock.monotonic(), pause)
         return False
 
@@ -73,7 +73,7 @@ class RebuildCheck:
     usable: Set[DeviceId]
     deadline: float
 
-    async def passes(self) -> bool:
+    async def can_rebuild_all(self) -> bool:
         """Returns whether every block can be rebuilt. Raises Unavailable or DeadlineExceeded if a shard cannot tell."""
         for group in self.shards.shards():
             counts = await self.shards.counts(group, deadline=self.deadline)

@@ -51,7 +51,9 @@ class Recount:
     def __init__(self, *, topology: Topology, fragments: Fragments, clock: Clock) -> None:
         self._topology, self._fragments, self._clock = topology, fragments, clock
 
-    async def recount(self, rows: Sequence[StoredBlock], *, verify: bool, deadline: float) -> list[BlockState]:
+    async def fetch_block_states(
+        self, rows: Sequence[StoredBlock], *, verify: bool, deadline: float
+    ) -> list[BlockState]:
         """Returns the state of each block, in order. Raises Unavailable if this node lacks a layout."""
         row_places = [locations(self._topology, row) for row in rows]
         expected: dict[DeviceId, list[BlockId]] = {}

@@ -24,7 +24,7 @@ from dwd.base.policy import Policy
 from dwd.blocks.placement.core.profiles import Profile, parse_scheme
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.policies import class_policy, class_remote_tier
-from dwd.blocks.store import ErasureBlockStore, memory_of
+from dwd.blocks.store import ErasureBlockStore, estimate_block_memory
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.core.control.queries import Topology as ClusterTopology
 from dwd.meta.core.shard.rows import OwnedBlock
@@ -82,7 +82,7 @@ class Reencoder:
         budget, is_recall = self._store.background, is_remote_tier(old.profile)
         deadline = min(deadline, budget.deadline_after(BLOCK_COPY_SECONDS_MAX))
         lend_after = LEND_SECONDS if is_recall or is_remote_tier(scheme.scheme) else None  # repairs must not wait
-        size = memory_of(scheme, old.length)
+        size = estimate_block_memory(scheme, old.length)
         async with budget.hold(size, deadline=deadline, line=Reencoder, lend_after=lend_after):
             views = await self._store.read(old, owner=owner, offset=0, length=old.length, deadline=deadline)
             if is_recall and deadline < budget.deadline_after(CALL_SECONDS):

@@ -68,7 +68,7 @@ class _Plan:
     final: tuple[DeviceId | None, ...]
     make: tuple[int, ...]
 
-    def wanted(self) -> list[tuple[int, DeviceId]]:
+    def list_writes(self) -> list[tuple[int, DeviceId]]:
         return [(index, device) for index in self.make if (device := self.final[index]) is not None]
 
 
@@ -164,7 +164,7 @@ class Repairer:
         """Rebuilds or moves fragments until each block has its row's profile in full, placed by the newest layout."""
         layout, now_ms = self._topology.layout(), self._clock.unix_ms()
         state = cluster_state_of(layout.epoch, self._topology.devices(), now_ms, self._dead_after_ms)
-        state = state.for_exposed_blocks() if urgent else state
+        state = state.without_maintenance_exemption() if urgent else state
         batch = _Batch(group=group, layout=layout, urgent=urgent, began=stamp_of(now_ms), deadline=deadline)
         results, works = [RepairResult() for _ in blocks], []
         for owned, result in zip(blocks, results, strict=True):
@@ -189,7 +189,9 @@ class Repairer:
         orders: dict[tuple[NodeId, DeviceId], list[tuple[_Work, BlockOrder]]] = {}
         for work in works:
             plan = self._plan_placement(work)
-            make = tuple(FragmentAt(index=i, device=d) for i, d in plan.wanted() if (i, d) not in work.account.written)
+            make = tuple(
+                FragmentAt(index=i, device=d) for i, d in plan.list_writes() if (i, d) not in work.account.written
+            )
             if make:
                 target = choose_rebuild_target(work.row, [fragment.device for fragment in make])
                 node = self._topology.local_node if work.here else self._topology.devices()[target].node

@@ -117,7 +117,7 @@ class RepairLog:
         changes.notify()
 
     @property
-    def waiting(self) -> int:
+    def buffered_count(self) -> int:
         return len(self._waiting)
 
     def take(self) -> list[Entry]:
@@ -273,7 +273,7 @@ class RepairLogWorker:
         self._repair_log, self._clock = ledger, clock
 
     async def work(self) -> Progress:
-        if self._repair_log.waiting:
+        if self._repair_log.buffered_count:
             entries, now_ms = self._repair_log.take(), self._clock.unix_ms()
             await asyncio.to_thread(self._repair_log.flush, entries, now_ms)
         return Progress.IDLE

@@ -161,7 +161,7 @@ class RepairWorker:
             elif result.outcome is not Outcome.LATER:
                 self._record_result(item, owned, result, began)
             else:
-                _ = self._queue.offer(item)
+                _ = self._queue.try_enqueue(item)
             if self._queue.retries != retries:
                 _ = self._queue.retry_deferred(item.block)
         for block in waiting:  # deleted meanwhile, or another node's work now

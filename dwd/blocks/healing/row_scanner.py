@@ -182,7 +182,7 @@ class RowScanner:
                 target=choose_rebuild_target(row, homes) if homes else None,
             )
             walk.met_unmarked_work |= not row.lacks_target_redundancy
-            _ = self.queue.offer(item)
+            _ = self.queue.try_enqueue(item)
         return needs.advance
 
     def _find_degraded_since(self, row: StoredBlock, walk: Walk, needs: BlockNeeds) -> int:

@@ -27,7 +27,7 @@ from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.topology import Topology
 from dwd.blocks.reader import contradicts_row, locations
 from dwd.blocks.reports import Reports
-from dwd.blocks.store import memory_of
+from dwd.blocks.store import estimate_block_memory
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.core.shard.queries import FROM_THE_START
 from dwd.meta.core.shard.rows import OwnedBlock
@@ -120,7 +120,7 @@ class SampleWorker:
         return None
 
     async def _verify_within_budget(self, owned: OwnedBlock) -> None:
-        size = SAMPLE_FACTOR * memory_of(parse_scheme(owned.stored.profile), owned.stored.length)
+        size = SAMPLE_FACTOR * estimate_block_memory(parse_scheme(owned.stored.profile), owned.stored.length)
         async with self._memory.hold(size, deadline=self._memory.deadline_after(BLOCK_SECONDS), line=SampleWorker):
             _ = await self.verify_block(owned)
 

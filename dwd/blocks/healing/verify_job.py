@@ -126,7 +126,7 @@ class VerifyKind:
                 group, BlockPage(first=0, last=PLACEMENT_MAX, after=after, limit=PAGE), deadline=deadline
             )
             rows = [owned.stored for owned in page.blocks]
-            states = await self._recount.recount(rows, verify=verify, deadline=deadline)
+            states = await self._recount.fetch_block_states(rows, verify=verify, deadline=deadline)
             for owned, state in zip(page.blocks, states, strict=True):
                 tally = tally.count(state)
                 self._report_damage(owned, state)

@@ -241,7 +241,7 @@ class Walker:
         self._presence.asked(shard.group, walk.asking)
         if walk.full and self._inventory is not None:
             ruled_out = frozenset(candidate for candidate in walk.candidates if candidate[:2] not in walk.to_convert)
-            await self._inventory.exempt(shard.group, ruled_out)
+            await self._inventory.save_exemptions(shard.group, ruled_out)
         return False
 
     async def _begin_count(self, shard: _Shard, world: ClusterState) -> Walk | None:

@@ -78,9 +78,9 @@ class BlockList:
     def is_in_merge(self) -> bool:
         """Returns whether the list's shard is being merged. A merge removes deleted objects' lists despite pins."""
         reshardings = self._meta.view.topology().shard_map.reshardings
-        return any(len(change.parents) > 1 and any(map(self.is_in, change.parents)) for change in reshardings)
+        return any(len(change.parents) > 1 and any(map(self.may_be_in_shard, change.parents)) for change in reshardings)
 
-    def is_in(self, shard: GroupId) -> bool:
+    def may_be_in_shard(self, shard: GroupId) -> bool:
         """Returns whether the shard may hold this list.
 
         The result is True for a shard that this node does not know, because a recent split could have created that

@@ -36,7 +36,7 @@ class PinGuard:
         self._drain_waits: dict[GroupId, tuple[float, float]] = {}
         """When each shard first and last had to postpone removing block lists."""
 
-    async def find_kept(
+    async def find_blocks_to_keep(
         self, rows: Sequence[GcRow], devices_of: Callable[[StoredBlock], Iterable[DeviceId]]
     ) -> set[BlockId]:
         """Returns the blocks that must not be deleted yet. If the pins cannot be queried, every block counts as pinned.
@@ -59,7 +59,7 @@ class PinGuard:
                 _log.warning("deleting blocks that a download still reads", reason=reason, blocks=len(released))
         return pinned - overdue - on_full_devices
 
-    async def may_drain(self, shard: GroupId) -> bool:
+    async def may_remove_block_lists(self, shard: GroupId) -> bool:
         """Returns whether the shard may remove the block lists of deleted objects.
 
         Running reads must first load the lists that they need.

@@ -82,7 +82,7 @@ class PinRegistry:
     def __init__(self) -> None:
         self.active: set[Pin] = set()
         self.workers: set[AskPins] = set()
-        self.ask_cluster: AskPins = self.answer
+        self.ask_cluster: AskPins = self.report_pins
         """The function that queries all nodes' pins. Until the daemon replaces it, only this registry is queried."""
         self._lists: dict[int, list[BlockList]] = {}
         self._loads: dict[BlockList, asyncio.Task[None]] = {}
@@ -121,7 +121,7 @@ class PinRegistry:
             if not self._lists[blocks.manifest]:
                 del self._lists[blocks.manifest]
 
-    async def answer(self, query: PinQuery) -> PinAnswer:
+    async def report_pins(self, query: PinQuery) -> PinAnswer:
         """Returns the pins of this process and its workers. Raises DwError if a worker does not respond."""
         return merge_answers(await map_concurrent([self._report_local_pins, *self.workers], lambda ask: ask(query)))
 
@@ -152,7 +152,11 @@ class PinRegistry:
         return False
 
     def _find_loading(self, shards: Sequence[GroupId]) -> list[BlockList]:
-        return [blocks for blocks, load in self._loads.items() if not load.done() and any(map(blocks.is_in, shards))]
+        return [
+            blocks
+            for blocks, load in self._loads.items()
+            if not load.done() and any(map(blocks.may_be_in_shard, shards))
+        ]
 
 
 def _build_refusal(reason: str) -> Busy:

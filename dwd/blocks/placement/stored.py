@@ -22,7 +22,7 @@ from dwd.blocks.placement.settings import AUTO_CONVERT
 from dwd.blocks.placement.topology import DeviceHealth, Topology
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.queries import EVERY_BUCKET, GetHoldings, Holding
-from dwd.meta.usage import usage
+from dwd.meta.usage import iter_bucket_usage
 from dwd.meta.view import ControlView
 
 BUCKETS_PER_PAGE = 500
@@ -55,7 +55,7 @@ async def read_loads(meta: MetaClient, layout: Layout, *, deadline: float) -> tu
             schemes.setdefault(holding.bucket, Counter())[holding.profile] += holding.blocks
     settings, sizes, totals = meta.view.topology(), Counter[str](), Counter[Load]()
     policies = {row.name: policy_of(row, settings) for row in meta.view.buckets()}
-    async for held in usage(meta, policies, deadline=deadline):
+    async for held in iter_bucket_usage(meta, policies, deadline=deadline):
         sizes[held.bucket] += held.stored
     empty = {policy: make_empty_load(policy, layout, settings) for policy in set(policies.values())}
     for bucket, policy in policies.items():
@@ -68,7 +68,7 @@ async def read_loads(meta: MetaClient, layout: Layout, *, deadline: float) -> tu
     return tuple(replace(load, data_bytes=size) for load, size in totals.items())
 
 
-async def stored_by_profile(meta: MetaClient, layout: Layout, *, deadline: float) -> dict[Profile, int]:
+async def read_bytes_by_profile(meta: MetaClient, layout: Layout, *, deadline: float) -> dict[Profile, int]:
     """Sums the bytes of `read_loads` by profile."""
     totals = Counter[Profile]()
     for load in await read_loads(meta, layout, deadline=deadline):

@@ -111,7 +111,15 @@ class FragmentClient(ABC):
         if traced := _Traced.start_span("read", node, device):
             request = wire.mark_traced(request)
         return self._send(
-            node, device, request, wire.decode_fetched, deadline, purpose, bulk=bulk, answer_bytes=bulk, traced=traced
+            node,
+            device,
+            request,
+            wire.decode_get_response,
+            deadline,
+            purpose,
+            bulk=bulk,
+            answer_bytes=bulk,
+            traced=traced,
         )
 
     async def delete(self, node: NodeId, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None:
@@ -121,13 +129,13 @@ class FragmentClient(ABC):
     async def delete_copies(
         self, node: NodeId, device: DeviceId, copies: Sequence[CopyKey], *, deadline: float
     ) -> None:
-        request = wire.encode_copies_request(device, copies, self._compute_timeout_ms(deadline))
+        request = wire.encode_delete_copies_request(device, copies, self._compute_timeout_ms(deadline))
         await self._send(node, device, request, _decode_empty, deadline, Purpose.REPAIR)
 
     async def delete_leftovers(
         self, node: NodeId, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float
     ) -> None:
-        request = wire.encode_leftovers_request(device, keys, self._compute_timeout_ms(deadline))
+        request = wire.encode_delete_leftovers_request(device, keys, self._compute_timeout_ms(deadline))
         await self._send(node, device, request, _decode_empty, deadline, Purpose.REPAIR)
 
     async def held(
@@ -266,7 +274,7 @@ class _Traced(NamedTuple):
             self.span.end(outcome)
             return
         self.span.end()
-        if (microseconds := wire.device_microseconds(outcome)) is not None:
+        if (microseconds := wire.decode_device_microseconds(outcome)) is not None:
             on_device = tracing.encode_duration_span(
                 f"device.{self.operation}", microseconds, device=hex_id(self.device)
             )

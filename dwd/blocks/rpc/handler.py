@@ -56,7 +56,7 @@ class FragmentHandler:
             requests = _Requests(self, tasks)
             await ServerStream(carrier, ScatteringCodec(), requests, requests.handle, limits=self._limits).run(tasks)
 
-    async def answer(self, request: wire.Request, size: int) -> Pieces:
+    async def execute_request(self, request: wire.Request, size: int) -> Pieces:
         """Executes one request of `size` bytes. Raises DwError, or struct.error if it is truncated."""
         with self._reserve_bytes(size):
             return await self._execute(request)
@@ -103,15 +103,15 @@ class FragmentHandler:
                 raise InvariantViolation("puts and gets are handled separately")
             case wire.Op.DELETE:
                 await self.local.delete(request.device, wire.decode_delete(request), deadline=deadline)
-                return wire.done_response()
+                return wire.encode_ok_response()
             case wire.Op.COPIES:
-                await self.local.delete_copies(request.device, wire.decode_copies(request), deadline=deadline)
-                return wire.done_response()
+                await self.local.delete_copies(request.device, wire.decode_delete_copies(request), deadline=deadline)
+                return wire.encode_ok_response()
             case wire.Op.LEFTOVERS:
                 await self.local.delete_leftovers(request.device, wire.decode_delete(request), deadline=deadline)
-                return wire.done_response()
+                return wire.encode_ok_response()
             case wire.Op.HELD:
-                blocks, verify = wire.decode_held(request)
+                blocks, verify = wire.decode_held_request(request)
                 held = await self.local.held(request.device, blocks, verify=verify, deadline=deadline)
                 return wire.encode_held_response(held)
             case wire.Op.PURGE:
@@ -140,7 +140,7 @@ class _Requests:
 
     def answer_bytes(self, request: memoryview) -> int:
         """Returns the maximum content size of the response to this request."""
-        return wire.answer_bytes(request)
+        return wire.get_max_response_bytes(request)
 
     def size(self, answer: Pieces) -> int:
         return size_of(answer)
@@ -171,7 +171,7 @@ class _Requests:
                     case wire.Op.GET:
                         self._serve_read(call, request, stream)
                     case _:
-                        stream.respond_in_task(call, partial(self._server.answer, request, call.size))
+                        stream.respond_in_task(call, partial(self._server.execute_request, request, call.size))
             except (DwError, struct.error) as error:
                 stream.fail(call, error)
         repairs: list[list[_Put]] = []

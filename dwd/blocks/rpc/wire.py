@@ -107,12 +107,12 @@ def encode_delete_request(device: DeviceId, keys: Sequence[FragmentKey], left_ms
     return [_REQUEST.pack(Op.DELETE, device, left_ms), encode_keys(keys)]
 
 
-def encode_leftovers_request(device: DeviceId, keys: Sequence[FragmentKey], left_ms: int) -> list[Buffer]:
+def encode_delete_leftovers_request(device: DeviceId, keys: Sequence[FragmentKey], left_ms: int) -> list[Buffer]:
     """Encodes a request to delete the fragments that failed or hedged writes left on the device."""
     return [_REQUEST.pack(Op.LEFTOVERS, device, left_ms), encode_keys(keys)]
 
 
-def encode_copies_request(device: DeviceId, copies: Sequence[CopyKey], left_ms: int) -> list[Buffer]:
+def encode_delete_copies_request(device: DeviceId, copies: Sequence[CopyKey], left_ms: int) -> list[Buffer]:
     """Encodes a request to delete specific copies of fragments, identified by their copy ids."""
     packed = b"".join(_COPY.pack(c.key.block, c.key.index, c.copy) for c in copies)
     return [_REQUEST.pack(Op.COPIES, device, left_ms), packed]
@@ -154,7 +154,7 @@ def decode_get(request: Request) -> tuple[FragmentKey, int, int, Purpose]:
     return FragmentKey(BlockId(block), index), offset, length, _decode_purpose(purpose)
 
 
-def answer_bytes(raw: memoryview) -> int:
+def get_max_response_bytes(raw: memoryview) -> int:
     """Returns the maximum content size of the response to a GET, or 0 for any other request."""
     if len(raw) < _REQUEST.size + _GET.size or raw[0] != Op.GET:
         return 0
@@ -171,7 +171,7 @@ def decode_delete(request: Request) -> Sequence[FragmentKey]:
     return decode_keys(request.body)
 
 
-def decode_copies(request: Request) -> list[CopyKey]:
+def decode_delete_copies(request: Request) -> list[CopyKey]:
     raw = request.body
     if len(raw) % _COPY.size:
         raise InvalidArgument("blocks.request", "a list of copies is truncated")
@@ -183,7 +183,7 @@ def _decode_purpose(code: int) -> Purpose:
     return _PURPOSES.get(code, Purpose.REPAIR)
 
 
-def decode_held(request: Request) -> tuple[list[BlockId], bool]:
+def decode_held_request(request: Request) -> tuple[list[BlockId], bool]:
     """Decodes a request to list a device's fragments. Returns the blocks, and whether to verify the fragments."""
     raw = bytes(request.body[1:])
     blocks = [BlockId(raw[offset : offset + BLOCK_ID_BYTES]) for offset in range(0, len(raw), BLOCK_ID_BYTES)]
@@ -203,7 +203,7 @@ def decode_purge_response(body: memoryview) -> int:
     return int(_LENGTH.unpack(body)[0])
 
 
-def done_response() -> list[Buffer]:
+def encode_ok_response() -> list[Buffer]:
     return [_OK]
 
 
@@ -225,7 +225,7 @@ def _encode_microseconds(seconds: float) -> bytes:
     return _LENGTH.pack(min(int(seconds * 1e6), 0xFFFFFFFF))
 
 
-def device_microseconds(response: memoryview) -> int | None:
+def decode_device_microseconds(response: memoryview) -> int | None:
     """Returns the time spent on the device, or None if the PUT or GET response does not include it."""
     if len(response) > _LENGTH.size and (
         response[:1] == _TIMED or (not response[0] and len(response) == 1 + _LENGTH.size)
@@ -254,7 +254,7 @@ def decode_response(raw: Buffer) -> memoryview:
     return view[1:]
 
 
-def decode_fetched(body: memoryview) -> Fetched:
+def decode_get_response(body: memoryview) -> Fetched:
     (size,) = _LENGTH.unpack_from(body)
     start = _LENGTH.size
     return Fetched(head=decode_head(body[start : start + size]), content=body[start + size :])

@@ -41,7 +41,7 @@ class Details:
         return NodeId(parse_hex_id(self.successor)) if self.successor else None
 
 
-def details_of(plan: JobPlan) -> Details:
+def decode_details(plan: JobPlan) -> Details:
     return Details(**json.loads(plan.details))
 
 
@@ -72,7 +72,7 @@ def node_alone(view: ControlView, arguments: Mapping[str, str], *, kind: str, na
     return node
 
 
-def list_ignored(arguments: Mapping[str, str], *known: str) -> tuple[str, ...]:
+def describe_unknown_arguments(arguments: Mapping[str, str], *known: str) -> tuple[str, ...]:
     """Returns a warning for each unknown argument. They are not refused, because release 1.2 accepted them."""
     return tuple(f"unknown argument {name[:64]!r} is ignored" for name in sorted(arguments.keys() - {NODE, *known}))
 

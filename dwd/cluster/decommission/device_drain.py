@@ -23,8 +23,13 @@ from dwd.blocks.placement.core.placement import plan_layout
 from dwd.blocks.placement.policies import describe_conversions
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView, layout_devices
-from dwd.cluster.decommission.core.goals import goals_lost
-from dwd.cluster.decommission.device_facts import decode_device, device_of, encode_device, format_device_name
+from dwd.cluster.decommission.core.goals import describe_lost_goals
+from dwd.cluster.decommission.device_facts import (
+    decode_device,
+    encode_device,
+    format_device_name,
+    resolve_device_argument,
+)
 from dwd.cluster.decommission.downloads import wait_for_downloads
 from dwd.cluster.decommission.gather import ASK_SECONDS, Survey
 from dwd.cluster.decommission.mover import (
@@ -51,7 +56,7 @@ class DeviceDrainKind:
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         topology = self._survey.meta.view.topology()
-        row = device_of(topology, arguments)
+        row = resolve_device_argument(topology, arguments)
         if row.state in FINAL_STATES:
             raise Conflict(
                 "device.gone", f"{format_device_name(topology, row)} is {row.state.name.lower()} and stores no data"
@@ -119,7 +124,9 @@ class DeviceDrainKind:
         if present is None or not goals:
             return ()
         after = await self._plan_layout_without(present, device)
-        lost = await survey.aside(partial(tuple, goals_lost(goals, survey.meta.view.topology(), present, after)))
+        lost = await survey.aside(
+            partial(tuple, describe_lost_goals(goals, survey.meta.view.topology(), present, after))
+        )
         if lost and not force:
             raise SafetyRefused("device.breaks_goal", "; ".join(lost), hint="add a device first, or pass --force")
         return lost
@@ -223,7 +230,7 @@ class DeviceUndrainKind:
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         del force
         topology = self._survey.meta.view.topology()
-        row = device_of(topology, arguments)
+        row = resolve_device_argument(topology, arguments)
         name = format_device_name(topology, row)
         if not row.draining:
             raise Conflict("device.not_draining", f"{name} is not drained")

@@ -49,7 +49,7 @@ class DeviceFleet(Protocol):
         ...
 
 
-def device_of(topology: Topology, arguments: Mapping[str, str]) -> DeviceRow:
+def resolve_device_argument(topology: Topology, arguments: Mapping[str, str]) -> DeviceRow:
     """Finds the argument's device by its id or a unique prefix. Raises InvalidArgument or NotFound."""
     text = arguments.get(DEVICE, "")
     if set(arguments) - {DEVICE} or not text:

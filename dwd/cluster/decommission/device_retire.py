@@ -11,7 +11,13 @@ from dwd.base.errors import Conflict, SafetyRefused, Unavailable
 from dwd.base.ids import DeviceId
 from dwd.base.units import format_bytes
 from dwd.cluster.decommission.device_drain import count_remaining_data, read_device_row
-from dwd.cluster.decommission.device_facts import decode_device, device_of, encode_device, format_device_name, is_forced
+from dwd.cluster.decommission.device_facts import (
+    decode_device,
+    encode_device,
+    format_device_name,
+    is_forced,
+    resolve_device_argument,
+)
 from dwd.cluster.decommission.downloads import wait_for_downloads
 from dwd.cluster.decommission.gather import Survey
 from dwd.meta.core.control.commands import SetDeviceState
@@ -31,7 +37,7 @@ class DeviceRetireKind:
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         topology = self._survey.meta.view.topology()
-        row = device_of(topology, arguments)
+        row = resolve_device_argument(topology, arguments)
         name = format_device_name(topology, row)
         if row.state is DeviceState.RETIRED:
             raise Conflict("device.retired", f"{name} is already retired")

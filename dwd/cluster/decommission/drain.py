@@ -18,9 +18,9 @@ from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
 from dwd.cluster.decommission.arguments import (
     Details,
     check_departure,
-    details_of,
+    decode_details,
+    describe_unknown_arguments,
     encode_details,
-    list_ignored,
     node_alone,
 )
 from dwd.cluster.decommission.gather import Survey
@@ -50,7 +50,7 @@ class DrainKind:
         return JobPlan(
             steps=("stop giving it anything new", "move its replicas", "move its data", "note that it is drained"),
             lines=departure.lines,
-            warnings=(*check_departure(departure, force=force), *list_ignored(arguments)),
+            warnings=(*check_departure(departure, force=force), *describe_unknown_arguments(arguments)),
             estimates=departure.estimates,
             total=departure.bytes,
             unit="bytes",
@@ -58,7 +58,7 @@ class DrainKind:
         )
 
     async def run(self, job: RunningJob) -> None:
-        details, mover = details_of(job.plan), self._mover
+        details, mover = decode_details(job.plan), self._mover
         node, name = details.node_id, details.name
         if job.step == 0:
             await mover.start_draining(job, details)
@@ -77,7 +77,7 @@ class DrainKind:
                 raise InvariantViolation(f"node.drain has no step {job.step}")
 
     async def verify(self, job: RunningJob) -> None:
-        details = details_of(job.plan)
+        details = decode_details(job.plan)
         if not await self._mover.has_node_state(details.node_id, DRAINED):
             raise Conflict("node.taken_back", f"{details.name} was undrained while the job was running")
         left = await self._survey.remaining(details.node_id)
@@ -90,7 +90,7 @@ class DrainKind:
 
     async def cancelled(self, job: RunningJob) -> None:
         """Handles cancellation by returning the node to service."""
-        node = details_of(job.plan).node_id
+        node = decode_details(job.plan).node_id
         if await self._mover.has_node_state(node, DRAINING, DRAINED):
             await self._mover.set_node_state(job, node, NodeStanding.ACTIVE)
 
@@ -112,12 +112,12 @@ class UndrainKind:
         return JobPlan(
             steps=("take it back", "give it places"),
             lines=(f"{node.name} accepts voter replicas and data again",),
-            warnings=list_ignored(arguments),
+            warnings=describe_unknown_arguments(arguments),
             details=encode_details(Details(node=hex_id(node.node), name=node.name)),
         )
 
     async def run(self, job: RunningJob) -> None:
-        details = details_of(job.plan)
+        details = decode_details(job.plan)
         if job.step == 0:
             await self._mover.set_node_state(job, details.node_id, NodeStanding.ACTIVE)
             return
@@ -139,7 +139,7 @@ class UndrainKind:
         return all(view.device in placed for view in views if view.is_placeable)
 
     async def verify(self, job: RunningJob) -> None:
-        details = details_of(job.plan)
+        details = decode_details(job.plan)
         if not await self._mover.has_node_state(details.node_id, NodeStanding.ACTIVE):
             raise Conflict("node.drained_again", f"{details.name} was drained again while the job was running")
         job.conclude(f"{details.name} is active; data will move to it according to the layout")

@@ -17,7 +17,7 @@ from dwd.blocks.placement.core.profiles import COPIES_MAX
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
 from dwd.blocks.placement.topology import DeviceHealth
 from dwd.cluster.decommission.arguments import Details, check_departure
-from dwd.cluster.decommission.core.departure import layout_without
+from dwd.cluster.decommission.core.departure import plan_layout_without
 from dwd.cluster.decommission.core.facts import GroupFacts
 from dwd.cluster.decommission.downloads import wait_for_downloads
 from dwd.cluster.decommission.gather import Survey
@@ -123,7 +123,7 @@ class Mover:
             return
         facts = await self._survey.collect_facts(node)
         row = topology.node(successor) if successor is not None else None
-        wanted = await self._survey.aside(partial(layout_without, facts, node, row))
+        wanted = await self._survey.aside(partial(plan_layout_without, facts, node, row))
         if wanted is None:
             raise Unavailable("node.no_device", "no other device accepts data", hint="add a node or a device")
         await self._apply(job, wanted)
@@ -187,7 +187,7 @@ class Mover:
         views = self._survey.topology.devices().values()
         return all(view.health is DeviceHealth.LOST for view in views if view.node == node)
 
-    def living_devices(self, node: NodeId) -> tuple[DeviceId, ...]:
+    def list_surviving_devices(self, node: NodeId) -> tuple[DeviceId, ...]:
         """Returns the node's devices that are not marked as lost."""
         views = self._survey.topology.devices()
         return tuple(

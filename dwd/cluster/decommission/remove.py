@@ -19,9 +19,9 @@ from dwd.base.units import first_few
 from dwd.cluster.decommission.arguments import (
     Details,
     check_departure,
-    details_of,
+    decode_details,
+    describe_unknown_arguments,
     encode_details,
-    list_ignored,
     node_alone,
 )
 from dwd.cluster.decommission.core.departure import Departure
@@ -66,7 +66,7 @@ class RemoveKind:
             warnings=(
                 *check_departure(departure, force=force or drained),
                 *warn_of_down_nodes(self._survey, node),
-                *list_ignored(arguments),
+                *describe_unknown_arguments(arguments),
             ),
             estimates=departure.estimates if not drained else (),
             total=departure.bytes,
@@ -83,7 +83,7 @@ class RemoveKind:
         return (*departure.lines, last)
 
     async def run(self, job: RunningJob) -> None:
-        details, mover = details_of(job.plan), self._mover
+        details, mover = decode_details(job.plan), self._mover
         node, name = details.node_id, details.name
         match job.step:
             case 0:
@@ -95,7 +95,7 @@ class RemoveKind:
                 left = await mover.move_data(job, node, name=name, total=job.plan.total, forced=details.forced)
                 await job.report(cursor=str(left).encode(), flush=True)
             case 3:
-                await give_up_devices(job, mover, details)
+                await decommission_devices(job, mover, details)
                 await job.control(RemoveNode(node=node))
             case 4:
                 await mover.move_votes(job, node, name=name, everything=True)
@@ -104,7 +104,7 @@ class RemoveKind:
 
     async def _begin_removal(self, job: RunningJob, details: Details) -> None:
         """Marks the node's devices LOST or RETIRED, unless they already are or the node is gone."""
-        await wait_for_downloads(job, self._survey, self._mover.living_devices(details.node_id), forced=True)
+        await wait_for_downloads(job, self._survey, self._mover.list_surviving_devices(details.node_id), forced=True)
         row = await self._mover.read_node(details.node_id)
         if row is None:
             return
@@ -114,31 +114,31 @@ class RemoveKind:
             raise Conflict("node.came_back", f"{details.name} is back online, so it was not removed")
         if row.standing is NodeStanding.ACTIVE:
             await self._mover.set_node_state(job, details.node_id, NodeStanding.DRAINING)
-        await give_up_devices(job, self._mover, details)
+        await decommission_devices(job, self._mover, details)
 
     async def verify(self, job: RunningJob) -> None:
-        details = details_of(job.plan)
+        details = decode_details(job.plan)
         if await self._mover.read_node(details.node_id) is not None:
             raise Conflict("node.still_there", f"{details.name} is still a member")
         job.conclude(f"{details.name} was removed: its certificate is rejected and its ID cannot be reused")
 
     async def cancelled(self, job: RunningJob) -> None:
         """Reactivates the node if it has usable devices left. Lost and retired devices are not restored."""
-        await reactivate_node(job, self._mover, details_of(job.plan))
+        await reactivate_node(job, self._mover, decode_details(job.plan))
 
 
-async def give_up_devices(job: RunningJob, mover: Mover, details: Details) -> None:
+async def decommission_devices(job: RunningJob, mover: Mover, details: Details) -> None:
     """Marks the devices of a dead node LOST, and those of an empty node RETIRED."""
     state = DeviceState.LOST if details.dead else DeviceState.RETIRED
     reason = "its node is permanently lost" if details.dead else "its node was drained"
-    for device in mover.living_devices(details.node_id):
+    for device in mover.list_surviving_devices(details.node_id):
         await job.control(SetDeviceState(device=device, state=state, reason=f"{reason} (removal of {details.name})"))
 
 
 async def reactivate_node(job: RunningJob, mover: Mover, details: Details) -> None:
     """Reactivates the node after its removal was canceled, unless all its devices are already lost or retired."""
     row = await mover.read_node(details.node_id)
-    if row is not None and row.standing is NodeStanding.DRAINING and mover.living_devices(details.node_id):
+    if row is not None and row.standing is NodeStanding.DRAINING and mover.list_surviving_devices(details.node_id):
         await mover.set_node_state(job, details.node_id, NodeStanding.ACTIVE)
 
 

@@ -19,14 +19,14 @@ from dwd.cluster.decommission.arguments import (
     SUCCESSOR,
     Details,
     check_departure,
-    details_of,
+    decode_details,
+    describe_unknown_arguments,
     encode_details,
-    list_ignored,
     node_alone,
 )
 from dwd.cluster.decommission.gather import Survey
 from dwd.cluster.decommission.mover import Mover
-from dwd.cluster.decommission.remove import give_up_devices, reactivate_node, warn_of_down_nodes
+from dwd.cluster.decommission.remove import decommission_devices, reactivate_node, warn_of_down_nodes
 from dwd.meta.core.control.commands import RemoveNode
 from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
@@ -67,7 +67,7 @@ class ReplaceKind:
             warnings=(
                 *check_departure(departure, force=force),
                 *warn_of_down_nodes(self._survey, node),
-                *list_ignored(arguments, SUCCESSOR),
+                *describe_unknown_arguments(arguments, SUCCESSOR),
             ),
             estimates=departure.estimates,
             total=departure.bytes,
@@ -89,13 +89,13 @@ class ReplaceKind:
             )
 
     async def run(self, job: RunningJob) -> None:
-        details, mover = details_of(job.plan), self._mover
+        details, mover = decode_details(job.plan), self._mover
         node, name = details.node_id, details.name
         match job.step:
             case 0:
                 await mover.start_draining(job, details)
                 if details.dead:
-                    await give_up_devices(job, mover, details)
+                    await decommission_devices(job, mover, details)
             case 1:
                 await mover.remove_from_layout(job, node, successor=details.successor_id)
             case 2:
@@ -113,14 +113,14 @@ class ReplaceKind:
         row = await self._mover.read_node(details.node_id)
         if row is not None and row.standing is NodeStanding.ACTIVE:
             raise Conflict("node.taken_back", f"{details.name} was undrained while the job was running")
-        await give_up_devices(job, self._mover, details)
+        await decommission_devices(job, self._mover, details)
         await job.control(RemoveNode(node=details.node_id))
 
     async def verify(self, job: RunningJob) -> None:
-        details = details_of(job.plan)
+        details = decode_details(job.plan)
         if await self._mover.read_node(details.node_id) is not None:
             raise Conflict("node.still_there", f"{details.name} is still a member")
         job.conclude(f"{details.name} was replaced and removed")
 
     async def cancelled(self, job: RunningJob) -> None:
-        await reactivate_node(job, self._mover, details_of(job.plan))
+        await reactivate_node(job, self._mover, decode_details(job.plan))

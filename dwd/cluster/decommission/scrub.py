@@ -12,7 +12,13 @@ from collections.abc import Mapping
 from dwd.base.errors import Conflict, DwError, InvalidArgument, Unavailable
 from dwd.base.ids import DeviceId, JobId, NodeId, hex_id, job_name, parse_hex_id
 from dwd.base.units import counted, format_bytes
-from dwd.cluster.decommission.device_facts import DEVICE, DeviceFleet, ScrubProgress, device_of, format_device_name
+from dwd.cluster.decommission.device_facts import (
+    DEVICE,
+    DeviceFleet,
+    ScrubProgress,
+    format_device_name,
+    resolve_device_argument,
+)
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.core.control.lookup import node_named
@@ -128,7 +134,7 @@ def _select_devices(topology: Topology, arguments: Mapping[str, str]) -> list[De
     if DEVICE in arguments and NODE in arguments:
         raise InvalidArgument("scrub.arguments", f"specify {DEVICE} or {NODE}, not both")
     if DEVICE in arguments:
-        row = device_of(topology, {DEVICE: arguments[DEVICE]})
+        row = resolve_device_argument(topology, {DEVICE: arguments[DEVICE]})
         if row.state in FINAL_STATES:
             raise Conflict("device.gone", f"{format_device_name(topology, row)} is {row.state.name.lower()}")
         return [row]

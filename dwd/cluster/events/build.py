@@ -12,7 +12,9 @@ from dwd.cluster.events.reporter import Reporter, Start
 from dwd.meta.client import MetaClient
 
 
-def reporter(node: NodeId, meta: MetaClient, host: ElectionSource, healing: HealContext, clock: Clock) -> Reporter:
+def build_event_reporter(
+    node: NodeId, meta: MetaClient, host: ElectionSource, healing: HealContext, clock: Clock
+) -> Reporter:
     boot = meta.random_id()
     sources = (
         Start(node=node, version=VERSION, boot=boot),

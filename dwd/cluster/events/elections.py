@@ -12,7 +12,7 @@ from typing import Protocol
 
 from dwd.base import subjects
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, NodeId, Term, group_kind, hex_id
-from dwd.meta.core.absences import AbsenceKind, absences
+from dwd.meta.core.absences import AbsenceKind, list_absences
 from dwd.meta.core.control.events.commands import Cause, RecordEvent
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
@@ -87,7 +87,9 @@ class Elections:
             name = hex_id(former) if row is None else row.name
             text = f"{own.name} took over {_format_groups(groups)} from {name}"
             about.append(subjects.node(name))
-            is_relieved = any(former in absences(topology, kind) for kind in (AbsenceKind.FAILOVER, AbsenceKind.RELIEF))
+            is_relieved = any(
+                former in list_absences(topology, kind) for kind in (AbsenceKind.FAILOVER, AbsenceKind.RELIEF)
+            )
             causes = () if row is None else _list_causes(row, own, groups, is_relieved=is_relieved)
         about += map(subjects.group, groups)
         return RecordEvent(kind="group.elected", text=text, about=tuple(about), causes=causes, key=key)

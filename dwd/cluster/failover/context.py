@@ -11,7 +11,7 @@ from dwd.base.ids import NodeId
 from dwd.cluster.failover.history import READ_SECONDS, History
 from dwd.cluster.failover.leader_handover import LeaderHandover
 from dwd.cluster.survival.assessor import Assessor
-from dwd.meta.core.absences import Absence, AbsenceKind, absences, check_reason
+from dwd.meta.core.absences import Absence, AbsenceKind, check_reason, list_absences
 from dwd.meta.core.control.queries import GetTopology, Topology
 from dwd.meta.jobs.kinds import RunningJob
 
@@ -41,7 +41,7 @@ class LocalContext:
         self.assessor.require_version("a failover")
         self.history.require_none_running(kind, arguments)
 
-    async def fresh_topology(self) -> Topology:
+    async def read_fresh_topology(self) -> Topology:
         """Reads the current topology from the control group.
 
         The local replica may not yet show the changes made by a node that ran this job earlier.
@@ -51,5 +51,5 @@ class LocalContext:
 
     async def withdraw_absences(self, job: RunningJob, kind: AbsenceKind, which: Callable[[Absence], bool]) -> None:
         """Removes the records of this `kind` that mark nodes as out of service, if they match `which`."""
-        for absence in filter(which, absences(await self.fresh_topology(), kind).values()):
+        for absence in filter(which, list_absences(await self.read_fresh_topology(), kind).values()):
             await job.control(absence.removal_command())

@@ -22,9 +22,9 @@ from dwd.base.json_form import from_json, to_json
 from dwd.base.quantities import parse_duration
 from dwd.base.units import first_few
 from dwd.cluster.failover.context import CHECK, LocalContext
-from dwd.cluster.failover.core.preflight import Preflight, preflight
+from dwd.cluster.failover.core.preflight import Preflight, run_preflight_checks
 from dwd.cluster.failover.history import CANCELLED, DONE, PLAN_CHANGED
-from dwd.meta.core.absences import AbsenceKind, Notice, absence_command, absences
+from dwd.meta.core.absences import AbsenceKind, Notice, absence_command, list_absences
 from dwd.meta.core.control.lookup import node_named, zone_named
 from dwd.meta.core.control.rows import Liveness, NodeRow
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
@@ -74,7 +74,7 @@ class DomainFailover:
             )
         rows = (node_named(topology, wanted),) if self._level == "node" else zone_named(topology, wanted)
         subject = rows[0].name if self._level == "node" else f"zone {wanted}"
-        away = absences(topology, FAILOVER)
+        away = list_absences(topology, FAILOVER)
         if "return" in arguments:
             return self._plan_return(subject, [row for row in rows if row.node in away], force=force)
         if len(rows) == len(topology.nodes):
@@ -135,7 +135,7 @@ class DomainFailover:
     async def verify(self, job: RunningJob) -> None:
         details = from_json(Details, job.plan.details)
         if details.returning:
-            job.conclude(f"{details.subject} is serving again; {await self._parts.history.end(job, DONE)}")
+            job.conclude(f"{details.subject} is serving again; {await self._parts.history.record_outcome(job, DONE)}")
             return
         await self._parts.handing.transfer_away(job, frozenset(details.nodes))
         if objection := _find_objection(await self._run_preflight(details), details):
@@ -144,16 +144,16 @@ class DomainFailover:
             await self._require_zone_failed_over(job.arguments["zone"])
         busy = await self._list_busy_nodes(details)
         cut = f"; clients may still be using {first_few(busy, NAMED_MAX)}" if busy else ""
-        job.conclude(f"{details.subject} can be shut down; {await self._parts.history.end(job, DONE)}{cut}")
+        job.conclude(f"{details.subject} can be shut down; {await self._parts.history.record_outcome(job, DONE)}{cut}")
 
     async def cancelled(self, job: RunningJob) -> None:
         """Undoes this job's failover. A failback is not undone, because serving is the safe state."""
         await self._parts.withdraw_absences(job, FAILOVER, lambda absence: absence.notice.job == job.id)
-        await self._parts.history.end(job, CANCELLED)
+        await self._parts.history.record_outcome(job, CANCELLED)
 
     async def _recheck_and_begin(self, job: RunningJob, details: Details) -> None:
         row = await self._parts.history.require_exclusive(job)
-        away = absences(await self._parts.fresh_topology(), FAILOVER)
+        away = list_absences(await self._parts.read_fresh_topology(), FAILOVER)
         if any((node in away) != details.returning for node in details.nodes):
             change = f"{details.subject} was {'failed back' if details.returning else 'failed over'} by another job"
         else:
@@ -167,8 +167,8 @@ class DomainFailover:
         """Raises Conflict if a node joined the zone after planning. The safety checks assumed that such a node stays
         up.
         """
-        topology = await self._parts.fresh_topology()
-        if new := [row for row in zone_named(topology, zone) if row.node not in absences(topology, FAILOVER)]:
+        topology = await self._parts.read_fresh_topology()
+        if new := [row for row in zone_named(topology, zone) if row.node not in list_absences(topology, FAILOVER)]:
             message = f"do not shut it down yet: {_join_names(new)} joined zone {zone} during the failover"
             raise Conflict(PLAN_CHANGED, message, hint=f"run `dwctl failover zone {zone}` again")
 
@@ -198,7 +198,9 @@ class DomainFailover:
 
     async def _run_preflight(self, details: Details) -> Preflight:
         picture = await self._parts.assessor.picture()
-        return await self._survey.aside(partial(preflight, picture, frozenset(details.nodes), self._survey.policies()))
+        return await self._survey.aside(
+            partial(run_preflight_checks, picture, frozenset(details.nodes), self._survey.policies())
+        )
 
 
 def _find_objection(checks: Preflight, details: Details) -> str:

@@ -92,7 +92,7 @@ class History:
         await self._records.put(zero_padded_name(job.id), entry, fence=job.fence)
         await self._records.trim(KEPT_MAX, fence=job.fence)
 
-    async def add(self, job: RunningJob, handed: Sequence[tuple[str, float]]) -> None:
+    async def record_transfers(self, job: RunningJob, handed: Sequence[tuple[str, float]]) -> None:
         """Adds leadership transfers to the job's record. Each is the new leader's name and the duration in seconds."""
         entry = await self._read_entry(job)
         if entry is not None and handed:
@@ -108,7 +108,7 @@ class History:
         entry = await self._read_entry(job)
         return entry is not None and entry.groups > 0
 
-    async def end(self, job: RunningJob, outcome: str) -> str:
+    async def record_outcome(self, job: RunningJob, outcome: str) -> str:
         """Records the outcome and returns a summary, which is empty if the job was canceled before it began."""
         entry = await self._read_entry(job)
         if entry is None:
@@ -116,7 +116,7 @@ class History:
         await self._records.put(zero_padded_name(job.id), replace(entry, outcome=outcome), fence=job.fence)
         return entry.summarize()
 
-    async def entries(self) -> list[Entry]:
+    async def list_failovers(self) -> list[Entry]:
         """Returns all failovers, oldest first.
 
         A failed job does not record its outcome in the history, so the outcome is taken from the job's state.

@@ -141,12 +141,12 @@ class LeaderFailover:
             now = f"{node_name(self._survey.meta.view.topology(), leader)} leads {group_name(GroupId(details.group))}"
         else:
             raise Unavailable("raft.no_leader", f"{group_name(GroupId(details.group))} has no leader")
-        job.conclude(f"{now}; {await self._parts.history.end(job, DONE)}")
+        job.conclude(f"{now}; {await self._parts.history.record_outcome(job, DONE)}")
 
     async def cancelled(self, job: RunningJob) -> None:
         """Lets the balancer use the node again. Completed transfers are not undone."""
         await self._parts.withdraw_absences(job, AbsenceKind.RELIEF, lambda absence: absence.notice.job == job.id)
-        await self._parts.history.end(job, CANCELLED)
+        await self._parts.history.record_outcome(job, CANCELLED)
 
     async def _find_leader(self, group: int) -> NodeId:
         return _find_leader(await self._survey.fleet.groups(), group)

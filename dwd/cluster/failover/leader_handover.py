@@ -111,7 +111,9 @@ class LeaderHandover:
         await asyncio.gather(*(transfer_each(shards) for _ in range(AT_ONCE)))
         await transfer_each(move for move in moves if move.group == CONTROL_GROUP)
         topology = self._meta.view.topology()
-        await self._history.add(job, [(node_name(topology, move.target), seconds) for move, seconds in took.items()])
+        await self._history.record_transfers(
+            job, [(node_name(topology, move.target), seconds) for move, seconds in took.items()]
+        )
         return [move.group for move in took]
 
     async def _transfer_leadership(self, move: Move) -> float:

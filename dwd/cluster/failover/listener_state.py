@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from dwd.base.admission import Admission
 from dwd.base.ids import NodeId
-from dwd.meta.core.absences import AbsenceKind, absences
+from dwd.meta.core.absences import AbsenceKind, list_absences
 from dwd.meta.core.control.queries import Topology
 
 
@@ -30,14 +30,14 @@ class ListenerState:
         """
         topology = self._topology()
         if topology is not None and topology is not self._seen:
-            own = absences(topology, AbsenceKind.FAILOVER).get(self._node)
+            own = list_absences(topology, AbsenceKind.FAILOVER).get(self._node)
             self._admission = (
                 Admission.OPEN if own is None else Admission.CLOSED if own.notice.closed else Admission.CLOSING
             )
             self._seen = topology
         return self._admission if self._admission is Admission.CLOSED else self._stopping or self._admission
 
-    def stop(self, admission: Admission) -> None:
+    def set_stop_admission(self, admission: Admission) -> None:
         """Sets how clients are treated from now on, since the daemon is stopping."""
         self._stopping = admission
 

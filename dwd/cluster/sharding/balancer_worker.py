@@ -59,7 +59,7 @@ class BalancerWorker:
         """The load history of each shard. Empty until this node has led the control group for a window."""
         return self._balancer.watches if self._balancer else {}
 
-    def notable_loads(self) -> dict[GroupId, float]:
+    def busy_shard_loads(self) -> dict[GroupId, float]:
         """Returns the operations per second of the shards that are busy enough to affect leader balancing."""
         least = NOTABLE_SHARE * rules_of(self._meta.view.topology()).operations_limit
         loads = ((group, watch.forecaster.load) for group, watch in self.watches.items())
@@ -77,7 +77,7 @@ class BalancerWorker:
         return Progress.IDLE
 
     async def _balance(self) -> None:
-        shards = await self._survey.shards()
+        shards = await self._survey.fetch_shards()
         balancer = self._balancer = self._balancer or ShardBalancer(await self._store.load_seasons())
         ledger, revision = self._budget = self._budget or await self._store.read_budget()
         topology, live = self._meta.view.topology(), shard_jobs(self._meta.view)

@@ -58,7 +58,7 @@ class Gauges:
             leads = await self._read_leadership(group)
             now, writes = self._clock.monotonic(), leads is not None
             load = windows.load(now, length, with_writes=writes)
-            key_load = windows.keys(now, with_writes=writes) if keys else None
+            key_load = windows.load_by_key(now, with_writes=writes) if keys else None
             reports.append(Report(group=group, node=self._node, load=load, leads=leads, keys=key_load))
         return reports
 
@@ -81,7 +81,7 @@ class Gauges:
         try:
             position, known = self._host.applied(group), self._counts.get(group)
             if known is None or known[0] != position:
-                known = self._counts[group] = (position, await self._meta.last_counts(group))
+                known = self._counts[group] = (position, await self._meta.read_local_counts(group))
             status = self._host.status(group)
         except (Unavailable, NotFound, Corrupt, StorageFailed):
             return None

@@ -48,7 +48,7 @@ class MergeKind:
             raise InvalidArgument(
                 "shard.no_neighbour", f"shard {left} is the last shard and has no right neighbor", hint=hint
             )
-        await steps.require_free(topology, (left, right))
+        await steps.require_reshardable(topology, (left, right))
         if restore := next((row for row in steps.meta.view.live_jobs() if row.kind == RESTORE_KIND), None):
             hint = f"wait for it with `dwctl job watch {job_name(restore.job)}`"
             raise Conflict(SHARD_BUSY, "a restore is in progress, and a merge would make it fail", hint=hint)
@@ -79,7 +79,7 @@ class MergeKind:
         )
 
     async def run(self, job: RunningJob) -> None:
-        await (self._steps.reserve(job) if job.step_name == RESERVE else self._steps.switch(job))
+        await (self._steps.reserve(job) if job.step_name == RESERVE else self._steps.switch_to_children(job))
 
     async def verify(self, job: RunningJob) -> None:
         (left, right), children = details_of(job).parents, await self._steps.verify(job)

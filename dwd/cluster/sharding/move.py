@@ -23,16 +23,16 @@ from dwd.base.units import counted
 from dwd.cluster.sharding.busy import find_shard_job, require_oldest_job, shard_busy_error
 from dwd.cluster.sharding.core.decisions import Action
 from dwd.cluster.sharding.core.facts import ShardFacts
-from dwd.cluster.sharding.core.replica_moves import best_target, is_move_stable
+from dwd.cluster.sharding.core.replica_moves import choose_move_target, is_move_stable
 from dwd.cluster.sharding.survey import ShardSurvey
 from dwd.meta.core import pins
-from dwd.meta.core.absences import AbsenceKind, absences
+from dwd.meta.core.absences import AbsenceKind, list_absences
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.job_rows import arguments_of
 from dwd.meta.core.control.lookup import node_name, node_named
 from dwd.meta.core.control.queries import GetTopology, Topology
 from dwd.meta.core.control.rows import Liveness, NodeStanding
-from dwd.meta.core.membership import pin_of
+from dwd.meta.core.membership import find_pinned_members
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.jobs.ports import JobMeta
 
@@ -93,13 +93,13 @@ class MoveKind:
             if (live.kind, live.arguments) == (self.name, arguments_of(arguments)):
                 return live.plan
             raise shard_busy_error(live, group)
-        shards = await self._survey.shards()
+        shards = await self._survey.fetch_shards()
         shard = next((facts for facts in shards if facts.group == group and facts.leader), None)
         if shard is None:
             raise _no_leader_error(group)
         source = node_named(topology, arguments["from"]).node
         named = arguments.get("to")
-        target = node_named(topology, named).node if named else best_target(topology, shards, shard, source)
+        target = node_named(topology, named).node if named else choose_move_target(topology, shards, shard, source)
         return _build_plan(
             topology, shard, source, _check_target(topology, shard, source, target, force=force), force=force
         )
@@ -130,7 +130,7 @@ class MoveKind:
 
     async def _pin_members(self, job: RunningJob, move: Details) -> None:
         """Pins the new members. Refuses during a split or merge, as the new shards would inherit the pin forever."""
-        setting = pins.setting_of(move.group)
+        setting = pins.pin_setting_name(move.group)
         if (await self._read_topology()).setting(setting) == move.during:
             return
         require_oldest_job(self._meta.view, job.id, move.group)
@@ -201,7 +201,7 @@ def _build_plan(topology: Topology, shard: ShardFacts, source: NodeId, target: N
     group, present, pinned = (
         shard.group,
         pins.pin_current_members(shard.group, shard.members),
-        pin_of(topology, shard.group),
+        find_pinned_members(topology, shard.group),
     )
     settled = pinned.roles == present.roles if pinned else len(shard.voters) == len(present.roles)
     _require_no_resharding(topology, group)
@@ -211,7 +211,7 @@ def _build_plan(topology: Topology, shard: ShardFacts, source: NodeId, target: N
     roles = {node: role for node, role in present.roles.items() if node != source} | {target: present.roles[source]}
     new_pin = pins.Pin(group=group, roles=roles)
     up = frozenset(row.node for row in topology.nodes if row.liveness is Liveness.UP)
-    leaving = absences(topology, AbsenceKind.FAILOVER)
+    leaving = list_absences(topology, AbsenceKind.FAILOVER)
     reachable = up if force and source in leaving else up.difference(leaving)
     warnings = pins.check_membership_change(shard.members, new_pin, reachable=reachable, force=force)
     old, new = node_name(topology, source), node_name(topology, target)
@@ -227,7 +227,7 @@ def _build_plan(topology: Topology, shard: ShardFacts, source: NodeId, target: N
         source=source,
         target=target,
         members=_list_members(shard),
-        before=topology.setting(pins.setting_of(group)),
+        before=topology.setting(pins.pin_setting_name(group)),
         during=during,
         after=during if stays_pinned else "",
     )
@@ -250,7 +250,7 @@ def _require_no_resharding(topology: Topology, group: GroupId) -> None:
 
 def _find_conflict(topology: Topology, shard: ShardFacts, move: Details) -> Conflict | None:
     """Returns the conflict that prevents the move from finishing, if any."""
-    if topology.setting(pins.setting_of(move.group)) != move.during:
+    if topology.setting(pins.pin_setting_name(move.group)) != move.during:
         return _members_changed_error(move.group)
     if move.target not in shard.voters and not _accepts_replicas(topology, move.target):
         message = f"{node_name(topology, move.target)} became unavailable before it caught up"
@@ -261,7 +261,7 @@ def _find_conflict(topology: Topology, shard: ShardFacts, move: Details) -> Conf
 async def _repin(job: RunningJob, move: Details, pin: str) -> None:
     """Replaces the job's membership pin with `pin`, unless the pin has changed since."""
     try:
-        _ = await job.control(SetSetting(name=pins.setting_of(move.group), value=pin, expected=move.during))
+        _ = await job.control(SetSetting(name=pins.pin_setting_name(move.group), value=pin, expected=move.during))
     except Conflict as error:
         if error.code != "meta.setting_changed":
             raise
@@ -269,7 +269,7 @@ async def _repin(job: RunningJob, move: Details, pin: str) -> None:
 
 def _accepts_replicas(topology: Topology, node: NodeId) -> bool:
     row = topology.node(node)
-    if row is None or node in absences(topology, AbsenceKind.FAILOVER):
+    if row is None or node in list_absences(topology, AbsenceKind.FAILOVER):
         return False
     return row.liveness is Liveness.UP and row.standing is NodeStanding.ACTIVE
 

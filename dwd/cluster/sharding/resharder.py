@@ -177,7 +177,7 @@ class Resharder:
         """Copies more of the parents, and reports when this voter is ready. Returns whether pages are left."""
         self._mirrored.update(change.parents)
         for parent in change.parents:
-            if not await self._with_mirrors(parent, lambda mirrors: mirrors.advance(children)):
+            if not await self._with_mirrors(parent, lambda mirrors: mirrors.copy_next_pages(children)):
                 return True
         if self._node not in change.ready and all(map(self._is_voter_of, change.parents)):
             await self._meta.control(NoteResharding(resharding=change.id, node=self._node), deadline=self._soon())

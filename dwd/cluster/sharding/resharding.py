@@ -76,7 +76,7 @@ class Steps:
     async def read_topology(self) -> Topology:
         return await self.meta.read(GetTopology(), deadline=self.soon())
 
-    async def require_free(self, topology: Topology, parents: Sequence[GroupId]) -> None:
+    async def require_reshardable(self, topology: Topology, parents: Sequence[GroupId]) -> None:
         """Checks that the shards can be split or merged now. Raises Conflict SHARD_BUSY or SafetyRefused otherwise."""
         for parent in parents:
             if job := busy.find_shard_job(self.meta.view, parent):
@@ -103,7 +103,7 @@ class Steps:
         voters = data_voters(decode_configuration(standings[0].configuration)).members
         await job.control(BeginResharding(job=job.id, parents=parents, cut=cut, voters=tuple(m.node for m in voters)))
 
-    async def switch(self, job: RunningJob) -> None:
+    async def switch_to_children(self, job: RunningJob) -> None:
         """Closes the first parent once all voters are ready, and waits until the children serve (step SWITCH).
 
         If a voter goes down before the parent is closed, raises SafetyRefused and changes nothing.
@@ -128,7 +128,7 @@ class Steps:
         """
         trimmed: dict[GroupId, int] = {}
         while True:
-            standings = {child: await self._read_state(child) for child in await self.children(job)}
+            standings = {child: await self._read_state(child) for child in await self.list_children(job)}
             unmoved = [child for child, now in standings.items() if now.trimming and trimmed.get(child) == now.trimmed]
             blocker = f"shard {unmoved[0]} to be trimmed; see `dwctl worker list` on its leader" if unmoved else ""
             trimmed.update((child, state.trimmed) for child, state in standings.items() if state.trimming)
@@ -137,7 +137,7 @@ class Steps:
             await job.report(done=min(sum(trimmed.values()), job.plan.total), blocker=blocker)
             await job.wait(TRIM_LOOK_SECONDS)
 
-    async def children(self, job: RunningJob) -> list[GroupId]:
+    async def list_children(self, job: RunningJob) -> list[GroupId]:
         """Returns the shards that now own the parents' keys.
 
         The first of these shards may since have been merged with its left neighbor.
@@ -148,7 +148,7 @@ class Steps:
 
     async def verify(self, job: RunningJob) -> list[GroupId]:
         """Checks that the new shards have replaced the old ones and respond to reads. Returns the new shards."""
-        children = await self.children(job)
+        children = await self.list_children(job)
         if set(children) & set(details_of(job).parents):
             raise Conflict(
                 "shard.not_replaced", "the shard map still contains the old shard", hint="start the job again"

@@ -40,7 +40,7 @@ class SplitKind:
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
         steps, topology = self._steps, await self._steps.read_topology()
         shard, start, end = parse_shard_argument(arguments, topology.shard_map, AT)
-        await steps.require_free(topology, (shard,))
+        await steps.require_reshardable(topology, (shard,))
         cut = await self._choose_split_key(arguments, shard)
         if not start < cut < end:
             hint = f"run `dwctl shard show {shard}` to see its key range"
@@ -69,7 +69,7 @@ class SplitKind:
         if job.step_name == RESERVE:
             await self._steps.reserve(job, await self._choose_split_key(job.arguments, details_of(job).parents[0]))
         elif job.step_name == SWITCH:
-            await self._steps.switch(job)
+            await self._steps.switch_to_children(job)
         else:
             await self._steps.wait_for_trim(job)
 

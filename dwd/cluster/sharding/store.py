@@ -37,7 +37,7 @@ class BalancerStore:
         await self._decisions.put(zero_padded_name(self._meta.position(CONTROL_GROUP)), row)
         await self._decisions.trim(DECISIONS_KEPT)
 
-    async def decisions(self, shard: int, limit: int) -> list[DecisionRow]:
+    async def list_decisions(self, shard: int, limit: int) -> list[DecisionRow]:
         """Returns the latest decisions about a shard, or about all shards if `shard` is 0. The newest comes last."""
         rows = [record.value async for record in self._decisions.each() if shard in {0, record.value.shard}]
         return list(deque(rows, maxlen=limit))

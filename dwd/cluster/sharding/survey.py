@@ -27,7 +27,7 @@ class ShardSurvey:
     def __init__(self, view: JobView, reporters: Reporters) -> None:
         self._view, self._reporters = view, reporters
 
-    async def shards(self) -> tuple[ShardFacts, ...]:
+    async def fetch_shards(self) -> tuple[ShardFacts, ...]:
         """Returns all shards in the order of keys."""
         reports = await self._fetch_reports(None, (), keys=False)
         return combine_shard_reports(self._view.topology().shard_map.ranges, reports)

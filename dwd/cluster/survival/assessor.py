@@ -15,7 +15,7 @@ from dwd.base.policy import Goal
 from dwd.blocks.placement.goals import policy_of
 from dwd.cluster.decommission.gather import Survey
 from dwd.cluster.survival.core.goals import BucketGoal, GoalChecker, GoalStatus
-from dwd.cluster.survival.core.snapshot import BlockCounts, SurvivalSnapshot, block_counts_of
+from dwd.cluster.survival.core.snapshot import BlockCounts, SurvivalSnapshot, sum_block_counts
 from dwd.meta.core import absences
 from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.rows import BucketRow
@@ -75,7 +75,7 @@ class Assessor:
         goals = []
         for name, policy in policies.items():
             held = (holding for group in shards[name] for holding in replies.get((name, group), ()))
-            stock = block_counts_of(held, (group for group in shards[name] if (name, group) not in replies))
+            stock = sum_block_counts(held, (group for group in shards[name] if (name, group) not in replies))
             goals.append(BucketGoal(bucket=name, policy=policy, shards=shards[name], stock=stock))
         return await self.survey.aside(partial(_check_goals, snapshot, goals))
 
@@ -89,7 +89,7 @@ class Assessor:
 
         shards = self._meta.shards()
         replies = await self._query_all(shards, read_counts)
-        stock = block_counts_of(
+        stock = sum_block_counts(
             (holding for held, _ in replies.values() for holding in held), (g for g in shards if g not in replies)
         )
         return stock, frozenset(epoch for _, epochs in replies.values() for epoch in epochs)

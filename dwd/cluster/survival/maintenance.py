@@ -15,7 +15,7 @@ from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import DAY_SECONDS, format_duration
-from dwd.meta.core.absences import Absence, AbsenceKind, Notice, absence_command, absences, check_reason
+from dwd.meta.core.absences import Absence, AbsenceKind, Notice, absence_command, check_reason, list_absences
 from dwd.meta.core.control.events.commands import Cause, RecordEvent
 from dwd.meta.core.control.queries import GetTopology
 from dwd.meta.core.control.rows import Liveness, NodeRow
@@ -61,7 +61,7 @@ class Maintenance:
         """Ends the nodes' maintenance now. Skips nodes that are not in maintenance."""
         topology = await self._meta.read(GetTopology(), deadline=self._make_deadline())
         notice = Notice(seconds=0, by=by, asked_ms=self._now_ms())
-        present = absences(topology, AbsenceKind.MAINTENANCE)
+        present = list_absences(topology, AbsenceKind.MAINTENANCE)
         for row in nodes:
             if row.node in present and present[row.node].notice.seconds:
                 await self._meta.control(
@@ -72,7 +72,7 @@ class Maintenance:
         if not self._meta.leads(CONTROL_GROUP):
             return Progress.IDLE
         topology, now_ms = self._meta.view.topology(), self._now_ms()
-        all_absences = [entry for kind in AbsenceKind for entry in absences(topology, kind).values()]
+        all_absences = [entry for kind in AbsenceKind for entry in list_absences(topology, kind).values()]
         self._recorded.intersection_update(all_absences)
         for absence in all_absences:
             row = topology.node(absence.node)

@@ -7,7 +7,7 @@ from dataclasses import field
 
 from dwd.base.frozen import frozen
 from dwd.base.units import counted, first_few
-from dwd.features.alerting.engine.core.outbox import dead_letters
+from dwd.features.alerting.engine.core.outbox import count_dead_letters
 from dwd.features.alerting.wiring import alert_service
 from dwd.features.context import FeatureContext
 from dwd.features.diagnosis.core.check import DoctorFinding, FeatureChecks, advice, check, warning
@@ -29,7 +29,7 @@ class Alerting:
 
 async def _gather_facts(context: FeatureContext) -> Alerting:
     snapshot = await alert_service(context).snapshot(nearby=True)
-    dead = dead_letters(snapshot.stored.deliveries.values())
+    dead = count_dead_letters(snapshot.stored.deliveries.values())
     return Alerting(channels=len(snapshot.config.channels), unheard=snapshot.unrouted_rules(), dead_letters=dead)
 
 

@@ -10,14 +10,14 @@ from pydantic import Field
 
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.kinds.fields import Seconds, attribute_errors_to, reserve_name, wrap_secret
-from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Names, Reference, Secret, reveal
+from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Names, Reference, Secret, reveal_secret
 from dwd.api.admin.remotes import check_authority
 from dwd.base.errors import InvalidArgument
 from dwd.features.alerting.channels.core.channel import Channel, Mail, OpsGenieOptions, Secrets
 from dwd.features.alerting.channels.core.checks import parse_kind, parse_severities, validate_channel
 from dwd.features.alerting.channels.store import CHANNELS_MAX, ChannelStore
 from dwd.features.alerting.core.rule import Rule, Severity
-from dwd.features.alerting.core.typed_matchers import checked_matchers, normalize_label
+from dwd.features.alerting.core.typed_matchers import normalize_label, parse_alert_matchers
 from dwd.features.alerting.engine.core import overrides, policies
 from dwd.features.alerting.engine.core.engine_state import Draft
 from dwd.features.alerting.engine.core.values import Policy, RuleOverride, Step
@@ -98,7 +98,7 @@ class ChannelHandler(Handler[ChannelEntry]):
         with attribute_errors_to("severities"):
             severities = parse_severities(entry.severities)
         with attribute_errors_to("matchers"):
-            matchers = checked_matchers(entry.matchers, _get_rules(self.context))
+            matchers = parse_alert_matchers(entry.matchers, _get_rules(self.context))
         channel = Channel(
             name=name,
             kind=kind,
@@ -111,7 +111,7 @@ class ChannelHandler(Handler[ChannelEntry]):
             genie=OpsGenieOptions(**dict(entry.opsgenie)),
             mail=Mail(**dict(entry.email)),
         )
-        secrets = Secrets(url=reveal(entry.secret_url), key=reveal(entry.secret))
+        secrets = Secrets(url=reveal_secret(entry.secret_url), key=reveal_secret(entry.secret))
         try:
             entry = _describe_channel(validate_channel(channel, secrets), secrets)
         except InvalidArgument as error:
@@ -130,8 +130,8 @@ class ChannelHandler(Handler[ChannelEntry]):
             "name": name,
             "replace": current is not None,
             "authority": wanted.authority.encode(),
-            "secret": reveal(wanted.secret),
-            "secret_url": reveal(wanted.secret_url),
+            "secret": reveal_secret(wanted.secret),
+            "secret_url": reveal_secret(wanted.secret_url),
         }
         return [Call("AlertChannels/AddAlertChannel", fields)]
 
@@ -164,7 +164,7 @@ class EscalationHandler(Handler[EscalationEntry]):
     def _parse(self, name: str, entry: EscalationEntry) -> Policy:
         rules = _get_rules(self.context)
         with attribute_errors_to("matchers"):
-            matchers = checked_matchers(entry.matchers, rules)
+            matchers = parse_alert_matchers(entry.matchers, rules)
         return Policy(
             name=name,
             matchers=matchers,
@@ -202,7 +202,7 @@ class RuleHandler(Handler[RuleEntry]):
         change = RuleOverride(
             rule=name, for_seconds=wanted.for_seconds, clear_seconds=wanted.resolve_seconds, threshold=wanted.threshold
         )
-        overrides.tune(self._draft, rule, change, reset=True)
+        overrides.set_rule_override(self._draft, rule, change, reset=True)
         return [Call("Alerts/TuneAlertRule", {"name": name, "reset": True, **wanted.model_dump(exclude_none=True)})]
 
     async def plan_removal(self, name: str, _current: RuleEntry) -> list[Call]:

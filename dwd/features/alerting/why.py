@@ -33,7 +33,7 @@ def explain_alert(snapshot: AlertSnapshot, alert: Alert) -> Explanation:
     return Explanation(
         id=alert.name or alert.rule,
         what="alert",
-        standing=f"{status}: {events.summary(alert, snapshot.config.rules)}",
+        standing=f"{status}: {events.summarize_alert(alert, snapshot.config.rules)}",
         reasons=()
         if alert.state is State.RESOLVED
         else (*_explain_condition(snapshot, alert), *_explain_delivery(snapshot, alert)),

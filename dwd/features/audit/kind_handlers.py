@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dwd.api.admin.kinds.fields import Count, attribute_errors_to, reserve_name, wrap_secret
-from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Names, Secret, reveal
+from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Names, Secret, reveal_secret
 from dwd.api.admin.remotes import check_authority
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import CONTROL_GROUP
@@ -41,7 +41,7 @@ class SinkHandler(Handler[SinkEntry]):
         return entries
 
     def normalize(self, name: str, wanted: SinkEntry, current: SinkEntry | None) -> SinkEntry:
-        secret = reveal(super().normalize(name, wanted, current).secret)
+        secret = reveal_secret(super().normalize(name, wanted, current).secret)
         converted = {"authority": wanted.authority.encode(), "message_bytes_max": wanted.message_bytes_max or 0}
         sink = Sink(name=name, **wanted.model_dump(exclude={"secret"}) | converted)
         if port := vendor_port(sink):
@@ -58,7 +58,7 @@ class SinkHandler(Handler[SinkEntry]):
 
     async def plan_put(self, name: str, wanted: SinkEntry, current: SinkEntry | None) -> list[Call]:
         reserve_name(self._names, name, SINKS_MAX, "sinks")
-        authority, secret = wanted.authority.encode(), reveal(wanted.secret)
+        authority, secret = wanted.authority.encode(), reveal_secret(wanted.secret)
         with attribute_errors_to("authority"):
             check_authority(authority)
         if wanted.kind in OVER_SYSLOG and secret:

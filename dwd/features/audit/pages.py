@@ -10,7 +10,7 @@ from contextlib import aclosing
 
 from dwd.api.console.formats import with_query
 from dwd.api.console.page import Page, Part, Section, Transfer, TransferRoute, Values, View
-from dwd.api.console.pages.downloads import attachment
+from dwd.api.console.pages.downloads import attachment_headers
 from dwd.api.console.pages.lists import ROWS
 from dwd.api.s3.exchange import Reply
 from dwd.base.errors import NotFound
@@ -68,14 +68,14 @@ async def _export(transfer: Transfer) -> Reply:
 
     stream = iter_chunks()
     if (first := await anext(stream, None)) is None:
-        return Reply(headers=attachment(name))
-    return Reply(headers=attachment(name), ahead=[first], stream=stream)
+        return Reply(headers=attachment_headers(name))
+    return Reply(headers=attachment_headers(name), ahead=[first], stream=stream)
 
 
 async def _download_proof(transfer: Transfer) -> Reply:
     sequence = transfer.view.arguments.number("record")
     reply = await transfer.view.call("Audit/ProveRecord", sequence=sequence)
-    return Reply(headers=attachment(f"proof-{sequence}.jsonl"), body=reply.proof.encode())
+    return Reply(headers=attachment_headers(f"proof-{sequence}.jsonl"), body=reply.proof.encode())
 
 
 PAGES = (

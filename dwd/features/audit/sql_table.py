@@ -11,7 +11,7 @@ from dwd.features.audit.recording.core.queries import MATCHED, Query
 from dwd.features.audit.retention.full_log import FullLog
 from dwd.features.audit.retention.wiring import retention_context
 from dwd.features.context import FeatureContext
-from dwd.features.sql.core.errors import stale_table
+from dwd.features.sql.core.errors import stale_table_error
 from dwd.features.sql.core.pages import Row
 from dwd.features.sql.core.scans import OperatorTable, Scan
 from dwd.features.sql.core.tables import INTEGER, TEXT, TIME, table
@@ -48,13 +48,15 @@ AUDIT = table(
 )
 
 
-async def audit_rows(history: FullLog, nodes: Mapping[NodeId, str], scan: Scan) -> AsyncGenerator[Iterable[Row], None]:
+async def scan_audit_rows(
+    history: FullLog, nodes: Mapping[NodeId, str], scan: Scan
+) -> AsyncGenerator[Iterable[Row], None]:
     """Yields pages of matching rows. Raises whatever `FullLog` raises, and Unavailable without a quorum."""
     since, until = scan.period()
     texts = {field: scan.only(_COLUMN_OF[field]) for field in MATCHED}
     query = Query(since_ms=since, until_ms=until, newest_first=True, **texts)
     if (await history.head())[1]:
-        raise stale_table("audit", "dwctl audit")
+        raise stale_table_error("audit", "dwctl audit")
     cursor, more = 0, since < until
     while more:
         page = await history.query(query, cursor=cursor, limit=PAGE_RECORDS)
@@ -75,7 +77,7 @@ def _to_row(record: Record, nodes: Mapping[NodeId, str]) -> Row:
 
 def _scan(context: FeatureContext, scan: Scan) -> AsyncGenerator[Iterable[Row], None]:
     nodes = {row.node: row.name for row in context.meta.view.topology().nodes}
-    return audit_rows(retention_context(context).history, nodes, scan)
+    return scan_audit_rows(retention_context(context).history, nodes, scan)
 
 
 TABLE = OperatorTable(AUDIT, "Audit/QueryAudit", _scan)

@@ -86,7 +86,7 @@ async def save_records(dr: DrContext) -> SavedRecords:
     _ = await load_kinds()
     records, left_out = list[SavedRecord](), list(_list_omissions(dr.meta.view))
     for kind, rule in collect_saved_records().items():
-        async for row in record_rows(dr, kind):
+        async for row in iter_local_records(dr, kind):
             try:
                 records.append(decrypt_record(dr, row, rule))
             except (Corrupt, VersionRefused, ValueError):  # one damaged record must not stop every backup
@@ -94,7 +94,7 @@ async def save_records(dr: DrContext) -> SavedRecords:
     return SavedRecords(records=tuple(records), left_out=tuple(left_out))
 
 
-async def record_rows(dr: DrContext, kind: str) -> AsyncIterator[RecordRow]:
+async def iter_local_records(dr: DrContext, kind: str) -> AsyncIterator[RecordRow]:
     """Yields the records of a kind from this node's replica of the control group."""
     if dr.meta.view.has_records(kind):
         query = ListRecords(prefix=f"{kind}/", limit=RECORDS_A_TURN)
@@ -174,7 +174,7 @@ async def _save_user(dr: DrContext, row: UserRow) -> SavedUser:
     keys = tuple(
         SavedAccessKey(
             access_key=key.access_key,
-            secret=ring.open(key.sealed_secret, context=access_keys.context_of(key.access_key)),
+            secret=ring.open(key.sealed_secret, context=access_keys.secret_context(key.access_key)),
             standing=key.standing,
             iam=tuple(view.iam(Entity.KEY, key.access_key).items()),
         )
@@ -205,5 +205,5 @@ async def _list_tokens(dr: DrContext) -> AsyncIterator[ApiTokenRow]:
 
 def _save_remote(dr: DrContext, row: RemoteRow) -> SavedRemote:
     ring = dr.ring.for_purpose(remote_keys.PURPOSE)
-    keys = row.sealed_keys and ring.open(row.sealed_keys, context=remote_keys.context_of(row.name))
+    keys = row.sealed_keys and ring.open(row.sealed_keys, context=remote_keys.remote_key_context(row.name))
     return SavedRemote(row=replace(row, sealed_keys=b""), keys=keys)

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from dwd.base.frozen import frozen
 from dwd.base.units import first_few, format_duration
-from dwd.features.backup.api.backups import policy_infos
+from dwd.features.backup.api.backups import describe_policies
 from dwd.features.backup.context import dr_context
 from dwd.features.context import FeatureContext
 from dwd.features.diagnosis.core.check import DoctorFinding, FeatureChecks, advice, check, critical, warning
@@ -35,7 +35,7 @@ async def _gather_policies(context: FeatureContext) -> tuple[Backup, ...]:
             automatic=bool(policy.settings.schedule) or policy.settings.continuous,
             alarms=tuple(policy.alarms),
         )
-        for policy in await policy_infos(dr_context(context))
+        for policy in await describe_policies(dr_context(context))
     )
 
 

@@ -16,14 +16,14 @@ from dwd.api.admin.kinds.handler import (
     Reference,
     Secret,
     require_unchanged,
-    reveal,
+    reveal_secret,
 )
 from dwd.api.admin.kinds.remote_access import can_contact, open_remote_bucket
 from dwd.base.errors import DwError
 from dwd.features.backup.api.backups import build_policy_settings
 from dwd.features.backup.capture.policies import POLICIES_MAX, check_policy, schedule_name
 from dwd.features.backup.catalogue.entries import Policy, check_name, policies, repos
-from dwd.features.backup.catalogue.lookup import open_named, parse_location, require_repo, target_at
+from dwd.features.backup.catalogue.lookup import open_named, open_target_at, parse_location, require_repo
 from dwd.features.backup.context import dr_context
 from dwd.features.backup.core.saved import Scope
 from dwd.features.backup.core.timetable import Timetable
@@ -126,12 +126,14 @@ class RepositoryHandler(Handler[RepositoryEntry]):
         if current:
             require_unchanged(wanted, current, "location", hint="add a repository with another name")
             if current.recipients is None and any(getattr(wanted, key) is not None for key in _ON_TARGET):
-                current = await self._inspect(current, repos(self._dr).secret(await require_repo(self._dr, name)))
+                current = await self._inspect(
+                    current, repos(self._dr).decrypt_secret(await require_repo(self._dr, name))
+                )
         elif (existing := self._by_location.setdefault(wanted.location.rstrip("/"), name)) != name:
             raise InvalidField("location", f"repository {existing} has the same location", hint="choose another")
         if current is None or wanted.take_over:
             current = await self._check_addition(wanted)
-            keys = {"identity": reveal(wanted.identity), "take_over": wanted.take_over}
+            keys = {"identity": reveal_secret(wanted.identity), "take_over": wanted.take_over}
             fields = keys if wanted.identity else wanted.model_dump(include=set(_ON_TARGET), exclude_none=True)
             calls.append(Call("Repositories/AddRepository", {"name": name, "location": wanted.location, **fields}))
         if wanted.lock_days is not None:
@@ -157,7 +159,7 @@ class RepositoryHandler(Handler[RepositoryEntry]):
             hint = "give `recipients` for a new one, or `identity` with either `read_only` or `take_over`"
             raise InvalidField("", "it is not clear whether to create or to attach this repository", hint=hint)
         with attribute_errors_to("identity"):
-            identity = parse_identity(reveal(wanted.identity)) if wanted.identity else None
+            identity = parse_identity(reveal_secret(wanted.identity)) if wanted.identity else None
         if wanted.take_over:
             self.warnings.append(f"no other cluster can back up to {wanted.location} once it is taken over")
         return await self._inspect(wanted, identity) if self.may_call("Repositories/AddRepository") else wanted
@@ -174,7 +176,7 @@ class RepositoryHandler(Handler[RepositoryEntry]):
         try:
             async with asyncio.timeout(OPEN_SECONDS):
                 await check_directory(self._dr, entry.location)
-                return await self._inspect_target(await target_at(self._dr, entry.location), entry, key)
+                return await self._inspect_target(await open_target_at(self._dr, entry.location), entry, key)
         except TimeoutError:
             raise InvalidField("location", "the directory did not respond in time", hint="check its mount") from None
         except DwError as error:

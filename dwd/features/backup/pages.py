@@ -10,9 +10,9 @@ from typing import Any
 from dwd.api.console.formats import get_optional_field
 from dwd.api.console.graph import Graph, Line
 from dwd.api.console.page import Page, Part, Section, Transfer, TransferRoute, Values, View
-from dwd.api.console.pages.downloads import attachment
+from dwd.api.console.pages.downloads import attachment_headers
 from dwd.api.console.pages.lists import ROWS, paginate
-from dwd.api.console.pages.trends import trend
+from dwd.api.console.pages.trends import build_trend_part
 from dwd.api.s3.exchange import Reply
 
 RUNS_LISTED = 20
@@ -70,7 +70,7 @@ async def _download_report(transfer: Transfer) -> Reply:
     arguments = transfer.view.arguments
     form = arguments["format"] or "json"
     report = await transfer.view.call("Drills/GetDrillReport", drill=arguments["drill"], format=form)
-    return Reply(headers=attachment(f"drill-{report.job}.{form}"), body=report.content)
+    return Reply(headers=attachment_headers(f"drill-{report.job}.{form}"), body=report.content)
 
 
 PAGES = (
@@ -82,7 +82,7 @@ PAGES = (
         query=("span",),
         parts=(
             Part(name="policies", load=_load_policies, seconds=30),
-            trend("dwd.backup.rpo", by="policy", combine="max", unit="s"),
+            build_trend_part("dwd.backup.rpo", by="policy", combine="max", unit="s"),
             Part(name="drills", load=_load_drills, seconds=30),
         ),
         files=("pages.css",),

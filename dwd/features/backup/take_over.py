@@ -16,14 +16,14 @@ from dwd.base.json_form import from_json, to_json
 from dwd.features.backup import schedules
 from dwd.features.backup.capture.policy_cursors import RUN_KIND
 from dwd.features.backup.catalogue.entries import POLICY_KIND, REPO_KIND, Policy, Repo, policies, repos
-from dwd.features.backup.catalogue.lookup import find_truncation_warnings, open_named, require_repo, target_at
+from dwd.features.backup.catalogue.lookup import find_truncation_warnings, open_named, open_target_at, require_repo
 from dwd.features.backup.core.saved_control import SavedRecord
 from dwd.features.backup.maintenance.registry import record_archive_ends, remove_repo
 from dwd.features.backup.maintenance.status import PRUNE
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import open_repository
 from dwd.features.backup.restore import records
-from dwd.features.backup.restore.core.spec import time_of
+from dwd.features.backup.restore.core.spec import format_stamp_time
 from dwd.features.backup.restore.history import Restoration, restorations
 from dwd.features.backup.restore.progress import why_pending
 from dwd.features.backup.restore.settings import Settings
@@ -69,7 +69,7 @@ class TakeOverKind:
                 raise SafetyRefused("restore.original_runs", warnings[-1], hint=hint)
         lines = (
             f"become the writer of repository {repo} (under its original name) and of the other restored repositories",
-            f"restore remotes, lifecycle rules, notifications and access logs as of {time_of(restored.recovered)}",
+            f"restore remotes, lifecycle rules, notifications and access logs as of {format_stamp_time(restored.recovered)}",
             f"run each backup policy, and resume what is paused: {held}",
         )
         return JobPlan(
@@ -121,7 +121,7 @@ class TakeOverKind:
         dr, name = self._dr, job.arguments["repo"]
         if (attached := await repos(dr).find(name)) is None:
             return
-        secret = repos(dr).secret(attached)
+        secret = repos(dr).decrypt_secret(attached)
         for record in await records.list_paused_records(dr, Resumed.ON_TAKE_OVER):
             if record.path.startswith(_REPOS) and record.secret == secret:
                 saved = from_json(Repo, record.body)
@@ -131,7 +131,7 @@ class TakeOverKind:
                     repo = replace(saved, location=location, added_unix_ms=dr.clock.unix_ms())
                     await records.resume(dr, job, replace(record, body=to_json(repo)))
         others = [entry async for entry in repos(dr).each() if entry.name != name and not entry.value.read_only]
-        if any(repos(dr).secret(entry) == secret for entry in others):
+        if any(repos(dr).decrypt_secret(entry) == secret for entry in others):
             await remove_repo(dr, name)
         else:
             await self._become_writer(attached.value.location, secret)
@@ -148,7 +148,7 @@ class TakeOverKind:
         return saved if same and old_path.strip("/") == new_path.strip("/") else present
 
     async def _become_writer(self, location: str, secret: bytes) -> None:
-        target = await target_at(self._dr, location)
+        target = await open_target_at(self._dr, location)
         await (await open_repository(target, secret, scratch=self._dr.scratch)).take_over(self._dr.cluster)
 
     async def _resume(self, job: RunningJob) -> None:
@@ -171,7 +171,7 @@ class TakeOverKind:
         restored = await self._find_restoration(job.arguments["repo"])
         lines = (
             "; TO DO: ".join((result, *tasks)),
-            f"the restored state is as of {time_of(restored.recovered)}",
+            f"the restored state is as of {format_stamp_time(restored.recovered)}",
             *ends,
         )
         restored = replace(restored, taken_over="; ".join(lines)[:RESULT_CHARACTERS_MAX])
@@ -192,7 +192,8 @@ class TakeOverKind:
                 continue
             old = {last.policy: end for last, end in ends if last.cluster != dr.cluster}
             lines += (
-                f"the old archive of policy {policy} in {name} ends at {time_of(end)}" for policy, end in old.items()
+                f"the old archive of policy {policy} in {name} ends at {format_stamp_time(end)}"
+                for policy, end in old.items()
             )
         return lines
 

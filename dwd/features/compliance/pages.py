@@ -6,7 +6,7 @@ from collections import Counter
 
 from dwd.api.console.options import ROOT
 from dwd.api.console.page import Arguments, Done, Page, Part, Section, Transfer, TransferRoute, Values, View
-from dwd.api.console.pages.downloads import attachment
+from dwd.api.console.pages.downloads import attachment_headers
 from dwd.api.console.pages.lists import ROWS
 from dwd.api.s3.exchange import Reply
 from dwd.base.formats.compliance import Framework
@@ -54,7 +54,7 @@ async def _download_report(transfer: Transfer) -> Reply:
     framework, form = view.arguments["framework"], view.arguments["format"]
     times = parse_span(view.arguments["from"], view.arguments["to"], view.clock.unix_ms())
     reply = await view.call("Attestation/GetComplianceReport", framework=framework, formats=[form], **times)
-    return Reply(headers=attachment(f"{framework}.{form}"), body=reply.files[0].content)
+    return Reply(headers=attachment_headers(f"{framework}.{form}"), body=reply.files[0].content)
 
 
 async def _load_access(view: View) -> Values:

@@ -9,7 +9,7 @@ from dwd.base.settings.kinds import Duration, Kind, OrWord, Whole
 from dwd.base.units import DAY_SECONDS
 from dwd.base.validation.fields import Refusal, TextField, declare
 from dwd.base.validation.names import NAME_CHARACTERS_MAX
-from dwd.base.validation.rules import length, pattern_rule
+from dwd.base.validation.rules import length_rule, pattern_rule
 
 ALLOWED_MAX = 100
 _MASKED = re.compile(r"\d{6}\*{4,9}(?:\d{4}|\*{4})")
@@ -82,7 +82,7 @@ PERSON = declare(
             "same name."
         ),
         rules=(
-            length(1, NAME_CHARACTERS_MAX + 1),
+            length_rule(1, NAME_CHARACTERS_MAX + 1),
             pattern_rule(
                 "a-z, 0-9, dot, dash, underscore and @, starting with a letter or digit", r"[a-z0-9][a-z0-9._@-]*"
             ),

@@ -20,7 +20,7 @@ def is_in_use(context: FeatureContext) -> bool:
     return bool(switches_of(context.meta.view).scopes) or _has_state(context)
 
 
-def watches_settings(context: FeatureContext) -> bool:
+def should_watch_settings(context: FeatureContext) -> bool:
     """Returns whether to monitor settings. A node reports weak cryptography even before a framework is enabled."""
     return is_in_use(context) or always_accepts_v2(context) or key_ages(context).of_certificate().too_old
 

@@ -18,7 +18,7 @@ from dwd.features.backup.context import dr_context
 from dwd.features.compliance.enforcement.api.self_test import SelfTestInvoker
 from dwd.features.compliance.enforcement.assessor import Assessor
 from dwd.features.compliance.enforcement.checks.crypto import own_violations
-from dwd.features.compliance.enforcement.checks.table import all_checks
+from dwd.features.compliance.enforcement.checks.table import build_checks
 from dwd.features.compliance.enforcement.enforcer import Enforcer
 from dwd.features.compliance.enforcement.grant_store import GrantStore
 from dwd.features.compliance.enforcement.repairs import settings_repairs
@@ -70,10 +70,10 @@ def compliance_context(context: FeatureContext) -> ComplianceContext:
         sessions=sessions,
         clock=clock,
         keys=context.get(ControlCredentials).guests,
-        endpoint=S3Endpoint(address=partial(s3_address, context), region=context.get(S3).region, pin=pin),
+        endpoint=S3Endpoint(address=partial(wait_for_s3_address, context), region=context.get(S3).region, pin=pin),
         admin=SelfTestInvoker(context.middleware, context.servicer),
     )
-    checks = all_checks(context, canary, sessions, safeguards, watch)
+    checks = build_checks(context, canary, sessions, safeguards, watch)
     assessor = Assessor(checks, meta=meta, clock=clock, audit=context.get(AuditContext).recorder)
     return ComplianceContext(
         assessor=assessor,
@@ -86,7 +86,7 @@ def compliance_context(context: FeatureContext) -> ComplianceContext:
     )
 
 
-async def s3_address(context: FeatureContext) -> str:
+async def wait_for_s3_address(context: FeatureContext) -> str:
     """Waits for this node's S3 listener, which opens after the admin API. Raises Unavailable."""
     deadline = context.clock.monotonic() + LISTEN_SECONDS
     while NodeAddresses not in context.components:

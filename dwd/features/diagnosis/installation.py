@@ -143,7 +143,7 @@ def _inspect_disk(path: Path, clock: Clock) -> Disk:
     disk = system.describe_disk(path)
     try:
         seconds = benchmarks.measure_sync(path, clock, samples=SYNC_SAMPLES).value
-        return replace(disk, sync_seconds=seconds, fallbacks=disk_fallbacks(path))
+        return replace(disk, sync_seconds=seconds, fallbacks=probe_disk_fallbacks(path))
     except OSError as error:
         if classify_errno(error.errno) is not Meaning.FULL:
             raise
@@ -151,7 +151,7 @@ def _inspect_disk(path: Path, clock: Clock) -> Disk:
 
 
 @cache
-def disk_fallbacks(directory: Path) -> tuple[Fallback, ...]:
+def probe_disk_fallbacks(directory: Path) -> tuple[Fallback, ...]:
     """Probes which fast paths the directory lacks. Blocks. Raises OSError, in which case nothing is cached."""
     with tempfile.TemporaryFile(dir=directory, buffering=0) as file, tempfile.TemporaryFile(dir=directory) as clone:
         file.write(bytes(PROBE_BYTES))

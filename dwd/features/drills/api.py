@@ -7,7 +7,7 @@ from typing import Any
 
 import grpc
 
-from dwd.api.admin.users import first_admin
+from dwd.api.admin.users import find_first_admin
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import job_name, parse_job_name
 from dwd.base.job_arguments import normalize_values
@@ -17,7 +17,7 @@ from dwd.features.backup.schedules import schedules, set_schedule
 from dwd.features.context import FeatureContext
 from dwd.features.drills.archive import Archive
 from dwd.features.drills.canaries import Canaries, Notes
-from dwd.features.drills.cleanup import live_drills, stop
+from dwd.features.drills.cleanup import list_unfinished_drills, stop
 from dwd.features.drills.core.report import Report
 from dwd.features.drills.core.spec import KIND, SCENARIO_INFO, parse_spec, scenario_info
 from dwd.features.drills.escrow import send_identity
@@ -44,14 +44,14 @@ class DrillsServicer(drills_pb2_grpc.DrillsServicer):
                 for name in ([scenario] if scenario else SCENARIO_INFO)
             ],
             canaries=self._describe_canaries(await Canaries(dr).latest_page()),
-            running=[job_name(row.job) for row in await live_drills(dr)],
+            running=[job_name(row.job) for row in await list_unfinished_drills(dr)],
             injected=[record.value.what async for record in injections(dr).each()],
             signer=await Archive(dr).public_key(),
         )
 
     async def GetDrillReport(self, request: pb.GetDrillReportRequest, context: Context) -> pb.DrillReportFile:
         archive = Archive(self._dr)
-        report, key = await archive.get_report(request.drill), await archive.signer()
+        report, key = await archive.get_report(request.drill), await archive.ensure_signing_key()
         async with self._rendering:
             content = await asyncio.to_thread(render_signed_report, report, request.format or "json", key)
         return pb.DrillReportFile(job=report.job, content=content)
@@ -75,7 +75,7 @@ class DrillsServicer(drills_pb2_grpc.DrillsServicer):
         return await self._describe_scenario(request.scenario, whole=False)
 
     async def SetCanaries(self, request: pb.SetCanariesRequest, context: Context) -> pb.CanaryInfo:
-        owner = await first_admin(self._context)
+        owner = await find_first_admin(self._context)
         return self._describe_canaries(await Canaries(self._dr).switch(request.every_seconds, owner=owner))
 
     async def StopDrills(self, request: pb.StopDrillsRequest, context: Context) -> pb.StopDrillsReply:
@@ -106,7 +106,7 @@ class DrillsServicer(drills_pb2_grpc.DrillsServicer):
             every_seconds=notes.every_seconds,
             written=notes.count,
             last_unix_ms=notes.last_unix_ms,
-            overdue=notes.overdue(self._context.clock.unix_ms()),
+            overdue=notes.is_overdue(self._context.clock.unix_ms()),
         )
 
 

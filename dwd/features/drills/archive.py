@@ -35,7 +35,7 @@ class Archive:
         self._verdicts, self._view = dr.records("drill.verdict", Point), dr.meta.view
         self._signers = dr.records("drill.signer", Signer)
 
-    async def draft(self, job: JobId) -> Report | None:
+    async def find_draft(self, job: JobId) -> Report | None:
         """Returns the job's draft report, or None if it has none."""
         record = await self._drafts.find(_RECORD_NAME)
         return record.value if record and record.value.job == job_name(job) else None
@@ -45,7 +45,7 @@ class Archive:
 
     async def save_report(self, job: RunningJob, report: Report) -> None:
         """Stores a report with the trend of comparable drills, and drops the oldest reports."""
-        await self.signer()
+        await self.ensure_signing_key()
         earlier = [record async for record in self._reports.each(f"{report.scenario}/")]
         await self._reports.trim(REPORTS_KEPT - 1, prefix=f"{report.scenario}/", fence=job.fence)
         comparable = [
@@ -85,7 +85,7 @@ class Archive:
         record = await self._signers.find(_RECORD_NAME)
         return record.value.public if record else ""
 
-    async def signer(self) -> Ed25519PrivateKey:
+    async def ensure_signing_key(self) -> Ed25519PrivateKey:
         """Returns the signing key, and generates it on first use."""
         while (record := await self._signers.find(_RECORD_NAME)) is None:
             key = Ed25519PrivateKey.generate()
@@ -95,4 +95,4 @@ class Archive:
             except Conflict as error:
                 if error.code != "meta.record_changed":
                     raise
-        return Ed25519PrivateKey.from_private_bytes(self._signers.secret(record))
+        return Ed25519PrivateKey.from_private_bytes(self._signers.decrypt_secret(record))

@@ -19,7 +19,7 @@ from dwd.features.backup.context import DrContext
 from dwd.features.drills.core.ring import SLOTS, canary_body
 from dwd.meta.records import zero_padded_name
 from dwd.objects.bodies import GivenBody
-from dwd.objects.context import fresh_bucket
+from dwd.objects.context import read_current_bucket
 from dwd.objects.service import ObjectService
 from dwd.objects.transfer.own_bucket import TRANSFER
 from dwd.objects.values import Caller, ObjectHeaders
@@ -53,7 +53,7 @@ class Notes:
     def last_unix_ms(self) -> int:
         return self.acknowledged[-1] if self.acknowledged else 0
 
-    def overdue(self, now_unix_ms: int) -> bool:
+    def is_overdue(self, now_unix_ms: int) -> bool:
         due = max(self.last_unix_ms, self.switched_unix_ms) + self.every_seconds * 1000
         return bool(self.every_seconds) and now_unix_ms > due + LATE_MS
 
@@ -90,7 +90,7 @@ class Canaries:
             with suppress(AlreadyExists):
                 caller = Caller(user=owner, access_key="", admin=True)
                 await self._objects.create_bucket(caller, BUCKET, deadline=dr.deadline())
-            holder = (await fresh_bucket(dr.objects, BUCKET, deadline=dr.deadline())).owner
+            holder = (await read_current_bucket(dr.objects, BUCKET, deadline=dr.deadline())).owner
             if holder != owner and not ((user := dr.meta.view.user(holder)) and user.admin):
                 raise Conflict(
                     "drill.canary_bucket", f"{BUCKET} belongs to {holder}", hint="ask its owner to delete the bucket"
@@ -132,7 +132,7 @@ class Canaries:
         stored = await self._objects.put(TRANSFER, BUCKET, key, stream, headers=ObjectHeaders(), deadline=deadline)
         return stored.modified_unix_ms
 
-    async def newest_before(self, unix_ms: int) -> tuple[int, int] | None:
+    async def find_newest_before(self, unix_ms: int) -> tuple[int, int] | None:
         """Returns the number and time of the last canary acknowledged before `unix_ms`, if it is still on record."""
         page: Notes | None = await self.latest_page()
         while page is not None:

@@ -9,7 +9,7 @@ from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.base.ids import CONTROL_GROUP, JobId, job_name
 from dwd.features.backup.context import DrContext
 from dwd.features.drills.core.spec import KIND
-from dwd.features.drills.injections import INJECTION_KIND, injections, undo_abandoned
+from dwd.features.drills.injections import INJECTION_KIND, injections, revert_abandoned_faults
 from dwd.features.drills.scratch.directory import find_abandoned_directories
 from dwd.features.drills.scratch.reaper import clear
 from dwd.meta.core.control.job_rows import JobRow, JobWish
@@ -20,7 +20,7 @@ STOP_SECONDS = 4.0
 POLL_SECONDS = 0.1
 
 
-async def live_drills(dr: DrContext) -> tuple[JobRow, ...]:
+async def list_unfinished_drills(dr: DrContext) -> tuple[JobRow, ...]:
     """Returns the unfinished drills, newest first."""
     return (await dr.jobs.page(over=False, kind=KIND, limit=JOBS_LIVE_MAX, deadline=dr.deadline())).jobs
 
@@ -31,7 +31,7 @@ async def stop(dr: DrContext, job: JobId | None) -> tuple[list[JobId], list[str]
     Returns the drills, and the faults that remain after STOP_SECONDS. `Janitor` keeps trying to undo those.
     """
     deadline = dr.deadline(STOP_SECONDS)
-    chosen = [row.job for row in await live_drills(dr) if job in {None, row.job}]
+    chosen = [row.job for row in await list_unfinished_drills(dr) if job in {None, row.job}]
     if job is not None and not chosen:
         raise NotFound("drill.not_running", f"{job_name(job)} is not a running drill", hint="see `dwctl drill list`")
     for drill in chosen:
@@ -43,9 +43,9 @@ async def stop(dr: DrContext, job: JobId | None) -> tuple[list[JobId], list[str]
 
     with suppress(TimeoutError):
         async with asyncio.timeout(deadline - dr.clock.monotonic()):
-            while await list_remaining() or any(row.job in chosen for row in await live_drills(dr)):
+            while await list_remaining() or any(row.job in chosen for row in await list_unfinished_drills(dr)):
                 with suppress(DwError):  # the result lists the faults that remain
-                    await undo_abandoned(dr)
+                    await revert_abandoned_faults(dr)
                 await asyncio.sleep(POLL_SECONDS)
     return chosen, await list_remaining()
 
@@ -67,5 +67,5 @@ class Janitor:
                 await asyncio.to_thread(clear, root)
             self._swept = True
         if dr.meta.leads(CONTROL_GROUP) and dr.meta.view.has_records(INJECTION_KIND):
-            await undo_abandoned(dr)
+            await revert_abandoned_faults(dr)
         return Progress.IDLE

@@ -58,7 +58,7 @@ async def run_child(dr: DrContext, job: RunningJob, kind: str, arguments: Mappin
     return row
 
 
-async def undo(dr: DrContext, job: JobId) -> bool:
+async def advance_fault_revert(dr: DrContext, job: JobId) -> bool:
     """Takes the next step of undoing what a drill injected, and returns whether nothing is left."""
     record = await injections(dr).find(job_name(job))
     if record is None:
@@ -86,12 +86,12 @@ async def undo(dr: DrContext, job: JobId) -> bool:
     return True
 
 
-async def undo_abandoned(dr: DrContext) -> None:
+async def revert_abandoned_faults(dr: DrContext) -> None:
     """Takes the next step in reverting each fault whose drill is not running."""
     async for record in injections(dr).each():
         row = (await dr.meta.read(GetJob(job=record.value.job), deadline=dr.deadline())).job
         if row is None or row.state is not JobState.RUNNING:
-            await undo(dr, record.value.job)
+            await advance_fault_revert(dr, record.value.job)
 
 
 async def _ensure_failback(dr: DrContext, injection: Injection) -> bool:

@@ -23,7 +23,7 @@ from dwd.features.backup.catalogue.entries import Depth, Outcome, VerifyResult, 
 from dwd.features.backup.context import DrContext
 from dwd.features.drills.archive import Archive
 from dwd.features.drills.canaries import Canaries
-from dwd.features.drills.cleanup import live_drills
+from dwd.features.drills.cleanup import list_unfinished_drills
 from dwd.features.drills.core.report import (
     Figure,
     Report,
@@ -36,7 +36,7 @@ from dwd.features.drills.core.report import (
 )
 from dwd.features.drills.core.spec import KIND, DrillSpec, parse_spec
 from dwd.features.drills.drill_run import DrillRun, Scenario
-from dwd.features.drills.injections import injections, undo
+from dwd.features.drills.injections import advance_fault_revert, injections
 from dwd.features.drills.scratch.cluster import ScratchCluster
 from dwd.features.drills.scratch.directory import ScratchDirectory, require_space, scratch_dir
 from dwd.features.slo.drills import LatencyCheck, burning, count_drill
@@ -89,7 +89,7 @@ class DrillKind:
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         spec = parse_spec(arguments)
         forced = force and not spec.live
-        for row in await live_drills(self._dr):
+        for row in await list_unfinished_drills(self._dr):
             if row.arguments != arguments_of(arguments):
                 raise Busy(
                     "drill.under_way",
@@ -126,8 +126,8 @@ class DrillKind:
         )
 
     async def run(self, job: RunningJob) -> None:
-        if await self._archive.draft(job.id) is None:
-            while older := [row for row in await live_drills(self._dr) if row.job < job.id]:
+        if await self._archive.find_draft(job.id) is None:
+            while older := [row for row in await list_unfinished_drills(self._dr) if row.job < job.id]:
                 await job.report(blocker=f"drill {job_name(older[0].job)}")
                 await job.wait(LOOK_SECONDS)
             if repo := from_json(_Details, job.plan.details).repo:
@@ -151,7 +151,7 @@ class DrillKind:
     async def _load_run(self, job: RunningJob) -> DrillRun:
         dr, topology = self._dr, self._dr.meta.view.topology()
         spec = replace(parse_spec(job.arguments), repo=from_json(_Details, job.plan.details).repo)
-        report = await self._archive.draft(job.id) or Report(
+        report = await self._archive.find_draft(job.id) or Report(
             job=job_name(job.id),
             scenario=spec.scenario,
             live=spec.live,
@@ -229,7 +229,7 @@ class DrillKind:
                 problems = [*await self._troubles(), *await burning(self._dr.meta, self._dr.clock)]
                 if latency is not None and (slow := await latency.describe_slowdown()):
                     problems.append(slow)
-                if (await self._canaries.latest_page()).overdue(self._dr.clock.unix_ms()):
+                if (await self._canaries.latest_page()).is_overdue(self._dr.clock.unix_ms()):
                     problems.append("canary writes are failing")
             except DwError as error:
                 problems = [error.message]
@@ -261,7 +261,7 @@ class DrillKind:
         deadline = self._dr.deadline(UNDO_SECONDS)
         while self._dr.clock.monotonic() < deadline:
             with suppress(DwError):  # a lasting failure appears in the report and in the janitor's error
-                if await undo(self._dr, job.id):
+                if await advance_fault_revert(self._dr, job.id):
                     return True
             await job.report(blocker="the injected faults to be reverted")
             await job.wait(BEAT_SECONDS)

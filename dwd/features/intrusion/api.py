@@ -87,7 +87,7 @@ class MonitorServicer(monitor_pb2_grpc.MonitorServicer):
 
     async def AddAllowance(self, request: pb.AddAllowanceRequest, context: Context) -> pb.Allowance:
         now_ms = self._context.clock.unix_ms()
-        allowance = await allow(
+        allowance = await add_allowance(
             self._worker.store,
             request.target,
             detectors=request.detectors,
@@ -99,7 +99,7 @@ class MonitorServicer(monitor_pb2_grpc.MonitorServicer):
         return _encode_allowance(allowance)
 
     async def RemoveAllowance(self, request: pb.RemoveAllowanceRequest, context: Context) -> pb.Allowance:
-        return _encode_allowance(await disallow(self._worker.store, request.target))
+        return _encode_allowance(await remove_allowance(self._worker.store, request.target))
 
     async def ReportRequests(self, request: pb.ReportRequestsRequest, context: Context) -> pb.ReportRequestsReply:
         self._worker.receive(decode_report(request))
@@ -173,7 +173,7 @@ async def unlock(store: IntrusionStore, target: str, now_ms: int) -> list[Lockou
     return ended
 
 
-async def allow(
+async def add_allowance(
     store: IntrusionStore,
     target: str,
     *,
@@ -207,7 +207,7 @@ async def allow(
     return allowance
 
 
-async def disallow(store: IntrusionStore, target: str) -> Allowance:
+async def remove_allowance(store: IntrusionStore, target: str) -> Allowance:
     """Takes the target off the allow-list. Raises NotFound."""
     target = _normalize_target(target)
     entries = [record.value for records in store.allow_lists if (record := await records.find(target)) is not None]

@@ -41,10 +41,10 @@ class LockoutFilter:
         self._next_end_ms = min((lockout.until_ms for lockout in active), default=math.inf)
         self.on_follow(self.suspects)
 
-    def seconds_to_lapse(self) -> float:
+    def seconds_to_expiry(self) -> float:
         return (self._next_end_ms - self._clock.unix_ms()) / 1000
 
-    def has_lapsed(self) -> bool:
+    def has_expired_lockout(self) -> bool:
         """Returns whether a lockout has expired since the last `update`.
 
         An expired lockout no longer applies, but its key stays in `suspects` until the next `update`.

@@ -79,7 +79,7 @@ class IntrusionStore:
     def admins(self) -> Sequence[Credential]:
         revision = self._view.revision((Part.USERS, Part.API_TOKENS))
         if self._admins[0] != revision:
-            self._admins = (revision, *self._view.admins(ADMINS_MAX))
+            self._admins = (revision, *self._view.admin_credentials(ADMINS_MAX))
         _, keys, tokens = self._admins
         return [admin for admin in (*map(_convert_key, keys), *map(self._convert_token, tokens)) if admin]
 

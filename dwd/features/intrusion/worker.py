@@ -95,17 +95,17 @@ class IntrusionWorker:
 
     @property
     def quiet_seconds(self) -> float:
-        return 0.0 if self._unsent is not None or self.intrusion.activity else self._filter.seconds_to_lapse()
+        return 0.0 if self._unsent is not None or self.intrusion.activity else self._filter.seconds_to_expiry()
 
     async def work(self) -> Progress:
-        if self._filter.has_lapsed():
+        if self._filter.has_expired_lockout():
             self.follow()
         activity = self.intrusion.activity
         if activity.missed:
             _MISSED.add(activity.missed)
             activity.missed = 0
         if self._unsent is None and activity and (activity.is_urgent() or self._is_due()):
-            self._unsent, self._sent_at = activity.take(), self._clock.monotonic()
+            self._unsent, self._sent_at = activity.drain_report(), self._clock.monotonic()
         if self._unsent is not None:
             await self._send(self._unsent)
         if self._inbox:

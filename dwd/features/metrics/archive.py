@@ -90,7 +90,7 @@ class Archive:
         self._connection: apsw.Connection | None = None
         self._recovered = False
 
-    def timeline(self) -> tuple[float, float]:
+    def read_timeline(self) -> tuple[float, float]:
         """Returns the time of the last sample, and how far that was ahead of the clock."""
         with self._connect() as db:
             last, ahead = db.execute("SELECT last, ahead FROM timeline").fetchone() or (0.0, 0.0)

@@ -167,7 +167,7 @@ class Evaluation:
         if part not in parts:
             self.held.values += len(self.windows)
             if self.held.values > 4 * VALUES_MAX:
-                raise too_large(self.query)
+                raise result_too_large_error(self.query)
             parts[part] = empty_column(len(self.windows))
         return parts[part]
 
@@ -206,12 +206,12 @@ def merge(query: Query, partials: Iterable[Partial]) -> Work[tuple[Series, ...]]
     return tuple(merged)
 
 
-def size(partial: Partial) -> int:
+def count_values(partial: Partial) -> int:
     """Counts the numbers in a partial answer."""
     return sum(len(column) for parts in partial.values() for column in parts.values())
 
 
-def too_large(query: Query) -> InvalidArgument:
+def result_too_large_error(query: Query) -> InvalidArgument:
     return InvalidArgument(
         "metrics.too_large",
         f"the result for {query.metric} would be too large",

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 
 from dwd.base.work import Work
 from dwd.features.metrics.columns import Chunk, Sample
-from dwd.features.metrics.evaluation import VALUES_MAX, Evaluation, Held, Partial, size, too_large
+from dwd.features.metrics.evaluation import VALUES_MAX, Evaluation, Held, Partial, count_values, result_too_large_error
 from dwd.features.metrics.recent import SERIES_A_PIECE, gauge_sample
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.query import Query
@@ -43,8 +43,8 @@ class LiveAnswers:
                 answers.append({})
                 continue
             answers.append((yield from self._reduce(node, query, sample, held)))
-            if (values := values + size(answers[-1])) > VALUES_MAX:
-                raise too_large(query)
+            if (values := values + count_values(answers[-1])) > VALUES_MAX:
+                raise result_too_large_error(query)
             if (effort := effort + len(sample) + _QUERY_EFFORT) >= SERIES_A_PIECE:
                 effort = 0
                 yield

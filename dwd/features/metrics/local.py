@@ -22,7 +22,7 @@ from dwd.base.errors import Busy, DeadlineExceeded, StorageFailed
 from dwd.base.work import Work
 from dwd.features.metrics.archive import Archive
 from dwd.features.metrics.columns import Sample
-from dwd.features.metrics.evaluation import VALUES_MAX, Evaluation, Held, Partial, size, too_large
+from dwd.features.metrics.evaluation import VALUES_MAX, Evaluation, Held, Partial, count_values, result_too_large_error
 from dwd.features.metrics.live import LiveAnswers
 from dwd.features.metrics.recent import Recent, Sampler
 from dwd.features.metrics.resolutions import FINEST, resolution_for
@@ -65,7 +65,7 @@ class Turns(Protocol):
 
 
 @asynccontextmanager
-async def range_slot(slots: asyncio.Semaphore, span: Span, seconds: float) -> AsyncIterator[None]:
+async def acquire_range_permit(slots: asyncio.Semaphore, span: Span, seconds: float) -> AsyncIterator[None]:
     """Acquires a permit for a query with several points. Raises Busy if none becomes free within `seconds`."""
     if span.points == 1:
         yield
@@ -123,7 +123,7 @@ class LocalHistory:
     async def begin(self) -> None:
         with suppress(StorageFailed, TimeoutError):
             async with asyncio.timeout(DISK_SECONDS):
-                self._timeline.resume(*await self._thread(self._archive.timeline))
+                self._timeline.resume(*await self._thread(self._archive.read_timeline))
         await self._write(self._archive.recover)
 
     async def sample(self, *, is_quiet: bool = False) -> None:
@@ -139,8 +139,8 @@ class LocalHistory:
     ) -> list[Partial]:
         """Returns this node's partial answers. Raises InvalidArgument (too large), Busy and DeadlineExceeded."""
         if len(queries) * span.points > WINDOWS_MAX:
-            raise too_large(queries[0])
-        async with range_slot(self._ranges, span, deadline - self._clock.monotonic()):
+            raise result_too_large_error(queries[0])
+        async with acquire_range_permit(self._ranges, span, deadline - self._clock.monotonic()):
             return await self._evaluate(node, queries, span, caller_unix_ms, deadline)
 
     async def _evaluate(
@@ -153,8 +153,8 @@ class LocalHistory:
         past = iter(await self._evaluate_sampled(node, sampled, span, caller_unix_ms, deadline) if sampled else ())
         present = iter(await self._turns(self._live.answer(node, live, self._instruments())) if live else ())
         answers = [next(present if query.read is live_read else past) for query in queries]
-        if live and sampled and sum(map(size, answers)) > VALUES_MAX:
-            raise too_large(queries[0])
+        if live and sampled and sum(map(count_values, answers)) > VALUES_MAX:
+            raise result_too_large_error(queries[0])
         return answers
 
     async def _evaluate_sampled(
@@ -179,7 +179,7 @@ class LocalHistory:
         return await self._turns(self._build_partials(evaluations, since))
 
     async def _record(self, *, last: bool, is_quiet: bool = False) -> None:
-        samples = await self._turns(self.sampler.take())
+        samples = await self._turns(self.sampler.sample_all())
         at = (int(self._timeline.now()) // STEP - (not last)) * STEP
         if self._timeline.take_jump_undone():
             self._recent, self._drop_after, self._unwritten = Recent(), at, []
@@ -282,8 +282,8 @@ class LocalHistory:
                 effort += len(chunk.series)
                 yield from evaluation.add_chunk(chunk)
             partials.append((yield from evaluation.build_partial()))
-            if (values := values + size(partials[-1])) > VALUES_MAX:
-                raise too_large(evaluation.query)
+            if (values := values + count_values(partials[-1])) > VALUES_MAX:
+                raise result_too_large_error(evaluation.query)
             if (effort := effort + 1) * len(evaluation.windows) >= SERIES_A_TURN:
                 effort = 0
                 yield

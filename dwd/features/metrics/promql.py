@@ -23,7 +23,7 @@ _OVER_WINDOW = {
 }
 
 
-def promql(query: Query, *, where: Sequence[Matcher] = (), by: Sequence[str] = (), window: str = "") -> str:
+def to_promql(query: Query, *, where: Sequence[Matcher] = (), by: Sequence[str] = (), window: str = "") -> str:
     """Translates the query to a PromQL expression. Raises NotFound for an unknown metric.
 
     `where` and `by` add to the query's matchers and grouping labels. `window` is used if the query has no window.
@@ -31,7 +31,7 @@ def promql(query: Query, *, where: Sequence[Matcher] = (), by: Sequence[str] = (
     instrument = find_metric(query.metric)
     name, labels = prometheus_name(instrument), (*by, *query.by)
     braces = _format_matchers((*where, *query.where))
-    ranged = f"{braces}[{duration(query.window_seconds) if query.window_seconds else window or duration(NOW.step)}]"
+    ranged = f"{braces}[{format_promql_duration(query.window_seconds) if query.window_seconds else window or format_promql_duration(NOW.step)}]"
     if query.read is Read.VALUE:
         return _format_aggregation(_COMBINE[query.combine], labels, name + braces)
     if isinstance(instrument, metrics.Histogram):
@@ -48,11 +48,11 @@ def promql(query: Query, *, where: Sequence[Matcher] = (), by: Sequence[str] = (
 
 
 def selector(query: Query) -> str:
-    """Returns the selector of the query's counter or gauge. Raises NotFound as `promql` does."""
+    """Returns the selector of the query's counter or gauge. Raises NotFound as `to_promql` does."""
     return prometheus_name(find_metric(query.metric)) + _format_matchers(query.where)
 
 
-def duration(seconds: int) -> str:
+def format_promql_duration(seconds: int) -> str:
     """Writes seconds in the largest unit that divides them: 300 is `5m`."""
     for unit, size in (("d", 86_400), ("h", 3_600), ("m", 60)):
         if seconds and seconds % size == 0:

@@ -33,7 +33,7 @@ class Sampler:
         self._sums: dict[str, dict[metrics.Key, float]] = {}
         self._shapes: dict[str, dict[metrics.Key, metrics.Distribution]] = {}
 
-    def take(self) -> Work[dict[str, Sample]]:
+    def sample_all(self) -> Work[dict[str, Sample]]:
         """Returns a sample of each metric.
 
         If there are more than SERIES_MAX series in total, series are dropped from the metrics that have the most.
@@ -75,7 +75,7 @@ class Sampler:
 
     def _sample_histogram(self, histogram: metrics.Histogram) -> Sample:
         before = self._shapes.get(histogram.name, {})
-        shapes = self._shapes[histogram.name] = histogram.values_since(before)
+        shapes = self._shapes[histogram.name] = histogram.snapshot_values(before)
         sample = _create_empty_sample(shapes)
         for key, shape in shapes.items():
             if (old := before.get(key)) is shape:

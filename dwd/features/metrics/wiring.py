@@ -53,7 +53,7 @@ class HistoryWorker:
 
     async def work(self) -> Progress:
         if self.begun:
-            await increments.gather()
+            await increments.gather_process_metrics()
             await self._local.sample(is_quiet=self._quiet is not None and self._quiet.period is not None)
         else:
             await self._local.begin()

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from dwd.features.backup.api.backups import policy_infos
+from dwd.features.backup.api.backups import describe_policies
 from dwd.features.backup.context import dr_context
 from dwd.features.context import FeatureContext
 
 
 async def list_automatic_scopes(context: FeatureContext) -> list[str]:
     """Returns BUCKET/PREFIX for each scheduled or continuous policy, or an empty text for the whole cluster."""
-    policies = [info.settings for info in await policy_infos(dr_context(context))]
+    policies = [info.settings for info in await describe_policies(dr_context(context))]
     return [
         policy.bucket and f"{policy.bucket}/{policy.prefix}"
         for policy in policies

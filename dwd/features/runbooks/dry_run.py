@@ -39,7 +39,9 @@ class DryRun:
             async with asyncio.timeout(SECONDS_MAX):
                 while (turn := await run_in_pool(interpreter.next_turn, entries, Mode.REHEARSE)).tasks:
                     task = turn.tasks[0]
-                    entry = await self._simulate_step(task, task.entry(len(entries) + 1, self._context.clock.unix_ms()))
+                    entry = await self._simulate_step(
+                        task, task.create_entry(len(entries) + 1, self._context.clock.unix_ms())
+                    )
                     entries[task.path] = entry
                     self._changed |= entry.action in _CHANGING and entry.state not in {State.DONE, State.SKIPPED}
         except TimeoutError:

@@ -102,7 +102,7 @@ class StepExecutor:
         entry = self.entries.get(task.path)
         if entry is None:
             self._number += 1
-            entry = await self._record(task.entry(self._number, self._now()))
+            entry = await self._record(task.create_entry(self._number, self._now()))
         elif task.stop and entry.state in {State.WAITING, State.DOUBTFUL}:
             entry = await self._cancel_waiting_step(task)
         elif task.stop:

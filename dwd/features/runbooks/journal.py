@@ -107,8 +107,8 @@ class Journal:
 
     async def secrets(self, job: JobId) -> dict[str, str]:
         """Returns the secret parameters and outputs by their handles."""
-        boxes = [self.runs.secret(record) async for record in self.runs.each(key_of(job))]
-        boxes += [self.steps.secret(record) async for record in self.steps.each(key_of(job, ""))]
+        boxes = [self.runs.decrypt_secret(record) async for record in self.runs.each(key_of(job))]
+        boxes += [self.steps.decrypt_secret(record) async for record in self.steps.each(key_of(job, ""))]
         return {name: secret for box in boxes if box for name, secret in json.loads(box).items()}
 
     async def close(self, job: JobId, run: Run, fence: Fence) -> None:

@@ -15,7 +15,7 @@ from dwd.features.runbooks.calls import Webhooks
 from dwd.features.runbooks.context import RunbookContext
 from dwd.features.runbooks.core.interpreter import Interpreter, Mode, Turn
 from dwd.features.runbooks.core.model import JOB_KIND, OPEN, Entry, State, clip_text
-from dwd.features.runbooks.core.parameters import bind
+from dwd.features.runbooks.core.parameters import bind_parameters
 from dwd.features.runbooks.core.replies import describe_next_action
 from dwd.features.runbooks.executor import StepExecutor
 from dwd.features.runbooks.journal import Journal, Run, key_of
@@ -55,7 +55,7 @@ class RunbookKind:
             await self._read_order(arguments)
         else:
             source = await RunbookStore(self._context).read_source(arguments.get("runbook", ""))
-            bind(runbook := await load(self._context, source), _extract_parameters(arguments), {})
+            bind_parameters(runbook := await load(self._context, source), _extract_parameters(arguments), {})
             require_compatible_syntax(self._context, runbook, arguments)
         line = (
             f"run {arguments['runbook']} with the permissions of whoever starts it; see `dwctl runbook status` "
@@ -113,13 +113,15 @@ class RunbookKind:
             order = await self._read_order(job.arguments)
             if order.value.starter.name != row.asked_by:
                 raise PermissionDenied("runbook.not_starter", "the run was requested by someone else")
-            run, secret = order.value, journal.orders.secret(order)
+            run, secret = order.value, journal.orders.decrypt_secret(order)
         else:
             source, secret = job.plan.details.decode(), b""
             run = Run(
                 runbook=job.arguments["runbook"],
                 source=source,
-                parameters=bind(await load(self._context, source), _extract_parameters(job.arguments), {})[0],
+                parameters=bind_parameters(await load(self._context, source), _extract_parameters(job.arguments), {})[
+                    0
+                ],
                 starter=await self._context.admin.identify(row.asked_by, since=row.created),
                 began_unix_ms=stamp_ms(row.created),
             )

@@ -41,4 +41,6 @@ class Admission:
         return f"the error budget of {first_few(low, 3)} to recover to {LOW * 100:.0f} % ({HOLD_RISKY_WORK.name})"
 
     async def blocker_of_job(self, kind: str) -> str:
-        return self.blocker(await self._reader.current()) if kind in RISKY_JOBS and self.is_enabled else ""
+        return (
+            self.blocker(await self._reader.read_current_statuses()) if kind in RISKY_JOBS and self.is_enabled else ""
+        )

@@ -46,7 +46,7 @@ class Catalogue:
         applied = (objective for record in self._records.read_local(view) for objective in record.value.objectives)
         return effective_objectives(TIER.of(view.topology()), applied)
 
-    async def current(self) -> tuple[Objective, ...]:
+    async def read_current(self) -> tuple[Objective, ...]:
         """Reads the current objectives from the control group, and raises the errors of that read."""
         record = await self._records.find(_RECORD_NAME)
         return effective_objectives(TIER.of(self._meta.view.topology()), record.value.objectives if record else ())

@@ -144,7 +144,7 @@ class Collector:
         if len(self._batch) >= CELLS_MAX or age >= (BUSY_SECONDS if self._batch.telling else QUIET_SECONDS):
             return True
         # Unsent batches mean that the control group is unreachable, so closing early would only add files.
-        hurry = age >= burning_seconds(nodes) and not self._spool
+        hurry = age >= urgent_batch_seconds(nodes) and not self._spool
         return hurry and self._batch.misses_target(
             {objective.series: objective.error_budget for objective in self.meter.objectives}
         )
@@ -173,6 +173,6 @@ class Sender:
         return Progress.BUSY
 
 
-def burning_seconds(nodes: int) -> float:
+def urgent_batch_seconds(nodes: int) -> float:
     """Returns how long a node waits before sending a batch that misses a target, for this cluster size."""
     return max(BURNING_SECONDS, nodes / BURNING_BATCHES_PER_SECOND)

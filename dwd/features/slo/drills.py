@@ -11,7 +11,7 @@ from dwd.base.ids import CONTROL_GROUP
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.slo.objectives import Indicator, Unit
 from dwd.features.slo.catalogue import Catalogue
-from dwd.features.slo.collector import TICK_SECONDS, burning_seconds
+from dwd.features.slo.collector import TICK_SECONDS, urgent_batch_seconds
 from dwd.features.slo.core.budgets import WINDOWS
 from dwd.features.slo.core.burns import FAST, describe_breach
 from dwd.features.slo.reader import SloReader
@@ -49,7 +49,7 @@ async def burning(meta: MetaClient, clock: Clock) -> list[str]:
     """Describes the request-based objectives whose budgets burn fast enough to page someone."""
     return [
         f"the error budget of {status.objective.name} is burning"
-        for status in await SloReader(meta, clock).current()
+        for status in await SloReader(meta, clock).read_current_statuses()
         if status.objective.unit is Unit.REQUESTS and {"fast", "medium"} & set(status.burning)
     ]
 
@@ -69,10 +69,10 @@ class LatencyCheck:
         """Describes a latency objective that burns its budget too fast, or returns ""."""
         start = self._began // MINUTE * MINUTE
         mixed = (1 + int(self._began - start + TICK_SECONDS) // MINUTE) * MINUTE
-        burns = list(await self._reader.burns(start, skipped=mixed))
-        reported = self._began + 2 * TICK_SECONDS + burning_seconds(len(self._meta.view.topology().nodes))
+        burns = list(await self._reader.read_burns(start, skipped=mixed))
+        reported = self._began + 2 * TICK_SECONDS + urgent_batch_seconds(len(self._meta.view.topology().nodes))
         if reported < self._reader.now < start + WINDOWS[FAST.short]:
-            for burn in await self._reader.burns(start):
+            for burn in await self._reader.read_burns(start):
                 earlier = self._earlier.setdefault(burn.objective.series, burn.since)
                 added = TallySum(total=burn.since.total - earlier.total, bad=burn.since.bad - earlier.bad)
                 burns.append(replace(burn, since=added))

@@ -41,7 +41,7 @@ class MonthlyReports:
         self._meta = meta
         self._reader = SloReader(meta, clock)
 
-    async def names(self) -> list[str]:
+    async def list_months(self) -> list[str]:
         """Returns the months whose reports are stored, oldest first."""
         rows = iter_record_rows(self._reader.read, ListRecords(prefix=f"{_KIND}/"))
         return [row.path.removeprefix(f"{_KIND}/") async for row in rows]
@@ -121,7 +121,7 @@ class ReportWorker:
         text, key = f"{report.title}: {report.verdict}", f"slo.report/{month}/{report.edition}"
         deadline = self._clock.monotonic() + CALL_SECONDS
         await events.record(self._meta, RecordEvent(kind="slo.reported", text=text, key=key), deadline=deadline)
-        for old in (await self._months.names())[:-REPORTS_KEPT]:
+        for old in (await self._months.list_months())[:-REPORTS_KEPT]:
             await self._records.remove(old)
         await self._records.put(month, replace(report, sent=True), expected=revision)
 
@@ -145,7 +145,7 @@ class ReportWorker:
 
 def workers(context: FeatureContext) -> tuple[ReportWorker]:
     async def send(report: Report) -> None:
-        message = await (await lazy.load("dwd.features.slo.rendering:message_of"))(report)
+        message = await (await lazy.load("dwd.features.slo.rendering:build_report_message"))(report)
         _ = await alert_service(context).send(message.dedup_key, message)
 
     return (ReportWorker(meta=context.meta, clock=context.clock, send=send),)

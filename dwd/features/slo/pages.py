@@ -8,7 +8,7 @@ from dwd.api.console.graph import Graph, Line
 from dwd.api.console.history import SPANS, chosen_span, query_history
 from dwd.api.console.options import ROOT
 from dwd.api.console.page import Page, Part, Section, Transfer, TransferRoute, Values, View
-from dwd.api.console.pages.downloads import attachment
+from dwd.api.console.pages.downloads import attachment_headers
 from dwd.api.s3.exchange import Reply
 from dwd.base.errors import InvalidArgument
 
@@ -65,7 +65,7 @@ async def _download_report(transfer: Transfer) -> Reply:
     if (wanted := arguments["format"]) not in FORMATS:
         raise InvalidArgument("console.format", "unknown format", hint=f"use one of: {', '.join(FORMATS)}")
     report = await transfer.view.call("Slos/GetSloReport", month=arguments["month"], format=wanted)
-    return Reply(headers=attachment(f"slo-report-{report.month}.{FORMATS[wanted]}"), body=report.content)
+    return Reply(headers=attachment_headers(f"slo-report-{report.month}.{FORMATS[wanted]}"), body=report.content)
 
 
 PAGES = (

@@ -66,11 +66,11 @@ class SloReader:
     def rolling_period(self) -> Period:
         return rolling_period(self.now, self.zone)
 
-    async def current(self) -> tuple[BudgetStatus, ...]:
+    async def read_current_statuses(self) -> tuple[BudgetStatus, ...]:
         """Returns the status of each active objective over the last 30 days."""
         return await self.read_statuses(self.catalogue.read_local(), self.rolling_period())
 
-    async def burns(self, since: int, skipped: int = 0) -> tuple[Burn, ...]:
+    async def read_burns(self, since: int, skipped: int = 0) -> tuple[Burn, ...]:
         """Returns the request-based objectives' counts before and after `since` (see `core.burns.spans_of`)."""
         objectives = [slo for slo in self.catalogue.read_local() if slo.unit is Unit.REQUESTS]
         query = SumTallies(series=tuple(slo.series for slo in objectives), spans=spans_around(since, self.now, skipped))

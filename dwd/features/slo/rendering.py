@@ -11,7 +11,7 @@ from dwd.base.reports.html_form import as_html
 from dwd.base.reports.markdown_form import as_markdown
 from dwd.base.reports.sheet import Bar, Section, Sheet
 from dwd.base.slo.objectives import Unit
-from dwd.base.units import counted, first_few, format_duration, percent_down
+from dwd.base.units import counted, first_few, floor_percent, format_duration
 from dwd.features.alerting.channels.core.notification import Action, Attachment, Notification
 from dwd.features.alerting.core.rule import Severity
 from dwd.features.alerting.engine.core.outbox import REPORT_BYTES_MAX
@@ -32,7 +32,7 @@ def render_report(report: Report, form: str) -> bytes:
     return (as_html if form == "html" else as_markdown)(lay_out_slo_report(report))
 
 
-async def message_of(report: Report) -> Notification:
+async def build_report_message(report: Report) -> Notification:
     """Returns the report as a message. Its dedup key names the month and the edition."""
     month, text = report.period.name, format_message_text(report)
     pdf = await asyncio.to_thread(render_report, report, "pdf")
@@ -147,7 +147,7 @@ def _format_figures(standing: BudgetStatus) -> tuple[str, ...]:
 
 
 def _format_attained(bad: int, total: int) -> str:
-    return f"{percent_down(1 - bad / total, 3):g} %"
+    return f"{floor_percent(1 - bad / total, 3):g} %"
 
 
 def _format_bad(standing: BudgetStatus, bad: int, total: int) -> str:

@@ -33,7 +33,7 @@ SLO = table(
 
 
 async def _scan(context: FeatureContext, _request: Scan) -> AsyncGenerator[Iterable[Row], None]:
-    yield map(_to_row, await SloReader(context.meta, context.clock).current())
+    yield map(_to_row, await SloReader(context.meta, context.clock).read_current_statuses())
 
 
 def _to_row(status: BudgetStatus) -> Row:

@@ -78,7 +78,7 @@ class BudgetWatch:
             return Progress.IDLE
         leads = self._meta.leads(CONTROL_GROUP)
         try:
-            standings = await self._reader.current() if leads or self._admission.is_enabled else ()
+            standings = await self._reader.read_current_statuses() if leads or self._admission.is_enabled else ()
         except BaseException:
             self._exported = ()  # stale values must not be exported as current
             raise

@@ -43,7 +43,9 @@ FEATURE = Feature(
         KINDS.add("dwd.features.sql.kinds:KINDS"),
         REST_ENDPOINTS.add("dwd.features.sql.wiring:endpoints"),
         DOCTOR_CHECKS.add("dwd.features.sql.doctor:CHECKS"),
-        MACHINE_FACTS.add("dwd.features.sql.wiring:add_sandbox", when=lambda context: BUILT in context.components),
+        MACHINE_FACTS.add(
+            "dwd.features.sql.wiring:add_sandbox_facts", when=lambda context: BUILT in context.components
+        ),
         LISTENERS.add(
             "dwd.features.sql.postgres.wiring:serve_postgres", when=lambda context: context.get(Postgres).enabled
         ),

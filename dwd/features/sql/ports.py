@@ -13,7 +13,7 @@ from dwd.features.sql.core.findings import InjectionFinding
 from dwd.features.sql.core.statements import Limits, Statement
 from dwd.meta.core.control.rows import Role, TokenRole, TokenScope
 from dwd.net.middleware.request import Request
-from dwd.objects.access.token_scopes import Need, require
+from dwd.objects.access.token_scopes import Need, require_token_access
 from dwd.objects.values import Caller
 from dwd.runtime.files import Buffer
 
@@ -45,7 +45,9 @@ class Requester:
 
     def require(self, need: Need, bucket: str, start: str = "") -> None:
         """Raises PermissionDenied unless the sender's role and token allow `need` on the key prefix `start`."""
-        require(TokenRole.READER if self.role is None else TokenRole(self.role), self.scopes, need, bucket, start)
+        require_token_access(
+            TokenRole.READER if self.role is None else TokenRole(self.role), self.scopes, need, bucket, start
+        )
 
 
 class Queries(Protocol):

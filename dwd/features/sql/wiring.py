@@ -53,7 +53,7 @@ def workers(context: FeatureContext) -> tuple[Usage, InjectionReporter]:
     return context.get(Usage), context.get(InjectionReporter)
 
 
-def add_sandbox(context: FeatureContext, machine: Machine) -> Machine:
+def add_sandbox_facts(context: FeatureContext, machine: Machine) -> Machine:
     active = context.get(WorkerPool).protections
     missing = tuple(protection.value for protection in Protection if protection not in active) if active else ()
     return replace(machine, missing_sql_protections=missing)

@@ -7,7 +7,7 @@ from functools import partial
 
 from dwd.base.ids import NodeId
 from dwd.base.policy import Goal
-from dwd.cluster.failover.core.preflight import preflight
+from dwd.cluster.failover.core.preflight import run_preflight_checks
 from dwd.cluster.failover.core.successors import plan_failover_moves
 from dwd.cluster.failover.leader_handover import LeaderHandover
 from dwd.cluster.survival.assessor import Assessor
@@ -52,7 +52,9 @@ class LiveCluster:
     async def objections(self, going: Collection[NodeId], *, forced: bool) -> tuple[str, ...]:
         """Returns the reasons not to stop the nodes in `going`. With `forced`, omits those that can be overridden."""
         picture = await self._assessor.picture()
-        verdict = await self._survey.aside(partial(preflight, picture, frozenset(going), self._survey.policies()))
+        verdict = await self._survey.aside(
+            partial(run_preflight_checks, picture, frozenset(going), self._survey.policies())
+        )
         return verdict.blockers if forced else (*verdict.blockers, *verdict.refusals)
 
     async def hand_over(self, job: RunningJob, going: Collection[NodeId]) -> None:
@@ -84,4 +86,4 @@ class LiveCluster:
         )
 
     async def burns(self, since: int) -> tuple[Burn, ...]:
-        return await SloReader(self._meta, self._clock).burns(since)
+        return await SloReader(self._meta, self._clock).read_burns(since)

@@ -56,9 +56,9 @@ FEATURE = Feature(
         DOCTOR_CHECKS.add("dwd.features.upgrade.doctor:CHECKS"),
         CLUSTER_STATUS.add("dwd.features.upgrade.progress:add_status"),
         EXPLAINERS.add("dwd.features.upgrade.why:FINDERS"),
-        CLUSTER_REASONS.add("dwd.features.upgrade.why:reasons"),
+        CLUSTER_REASONS.add("dwd.features.upgrade.why:list_wait_reasons"),
         ALERT_RULES.add("dwd.features.upgrade.alerts:SECTIONS"),
-        LEADER_SIGNALS.add("dwd.features.upgrade.progress:signals"),
+        LEADER_SIGNALS.add("dwd.features.upgrade.progress:collect_upgrade_gauges"),
     ),
     audited_fields="target",
     audited_arguments="approve at_once auto_finalize canary hold leave method on_failure regions rows_per_second "

@@ -18,13 +18,13 @@ from dwd.base.errors import Conflict, DwError, SafetyRefused
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, job_name
 from dwd.base.json_form import from_json, to_json
-from dwd.base.migrations import Description, checksum_changed
+from dwd.base.migrations import Description, checksum_changed_error
 from dwd.base.numbers import parse_number
 from dwd.base.releases import THIS, series_at
 from dwd.base.units import counted, format_duration
 from dwd.features.upgrade.abort import REASON_CHARACTERS_MAX, require_held_by
 from dwd.features.upgrade.context import UpgradeContext
-from dwd.features.upgrade.core.arguments import bad_arguments
+from dwd.features.upgrade.core.arguments import bad_arguments_error
 from dwd.features.upgrade.core.values import FINALIZE, ROLL, Phase, Upgrade, UpgradeSpec, choose_defaults_version
 from dwd.features.upgrade.migrations.engine import (
     LOOK_SECONDS,
@@ -64,7 +64,7 @@ class FinalizeKind:
         if running_job := next((row for row in self._context.meta.view.live_jobs() if row.kind == FINALIZE), None):
             raise _make_finalizing_error(running_job.job)
         active = await self._require_ready()
-        lowest = min(ledger.version for ledger in (await self._engine.ledgers()).values())
+        lowest = min(ledger.version for ledger in (await self._engine.read_migration_histories()).values())
         pending = await self._list_unfinished()
         if upgrade is None and lowest == target and not pending:
             message = f"the cluster is already finalized at release {series_at(target).name}"
@@ -177,7 +177,7 @@ class FinalizeKind:
     async def _list_unfinished(self) -> list[MigrationStatus]:
         statuses = [status for status in await self._engine.survey() if status.state is not State.APPLIED]
         if changed := next((status for status in statuses if status.state is State.CHANGED), None):
-            raise checksum_changed(str(changed.description), "the migration history of a group")
+            raise checksum_changed_error(str(changed.description), "the migration history of a group")
         return statuses
 
     async def _claim_upgrade(self, job: RunningJob, number: int) -> None:
@@ -228,7 +228,7 @@ class FinalizeKind:
 def _parse_pace(arguments: Mapping[str, str]) -> int:
     pace = parse_number(arguments.get(PACE, str(ROWS_PER_SECOND)))
     if set(arguments) - {PACE} or pace is None or pace not in PACES:
-        raise bad_arguments(f"finalization accepts only a valid {PACE}", f"specify {PACES[0]} to {PACES[-1]}")
+        raise bad_arguments_error(f"finalization accepts only a valid {PACE}", f"specify {PACES[0]} to {PACES[-1]}")
     return pace
 
 

@@ -35,7 +35,7 @@ from dwd.features.upgrade.core.snapshot import (
     explain_pending_repair,
 )
 from dwd.features.upgrade.core.values import Method, NodeUpgrade, Stage, Upgrade
-from dwd.meta.core.absences import AbsenceKind, Notice, absence_command, absences
+from dwd.meta.core.absences import AbsenceKind, Notice, absence_command, list_absences
 from dwd.meta.core.control.queries import GetTopology
 from dwd.meta.core.fencing import FENCED
 from dwd.meta.jobs.kinds import LeaseLost, RunningJob
@@ -255,7 +255,7 @@ class NodeUpgrader:
             self._reset_timeout_on_progress(waiting, snapshot.short)
             return explain_pending_repair(snapshot, passage.short_before) if self._heals else ""
         node = snapshot.nodes[passage.node]
-        waiting.marks = snapshot.commits() | waiting.marks
+        waiting.marks = snapshot.commit_indexes() | waiting.marks
         self._reset_timeout_on_progress(waiting, _count_entries_left(node, waiting.marks))
         return explain_not_caught_up(snapshot, node, waiting.marks)
 
@@ -264,7 +264,7 @@ class NodeUpgrader:
         if passage.stage is Stage.SWITCHING:
             # Under load a follower is always behind the current commit indexes, so the next poll compares with these.
             self._waiting[node.name, Stage.CATCHING_UP] = _Waiting(
-                since=self._clock.monotonic(), marks=snapshot.commits()
+                since=self._clock.monotonic(), marks=snapshot.commit_indexes()
             )
             return await self._enter_stage(passage, Stage.CATCHING_UP)
         if passage.stage is Stage.CATCHING_UP:
@@ -330,7 +330,7 @@ async def publish_restart_notices(
     for kind in _KINDS if len(topology.nodes) > 1 else (AbsenceKind.MAINTENANCE,):
         others = {
             node
-            for node, absence in absences(topology, kind).items()
+            for node, absence in list_absences(topology, kind).items()
             if absence.notice.by != BY and absence.is_active(now_ms)
         }
         for node in nodes:
@@ -344,7 +344,7 @@ async def withdraw_restart_notices(
     """Withdraws the restart notices of one node, or of all nodes. With `own`, withdraws only this job's notices."""
     topology = await context.meta.read(GetTopology(), deadline=context.deadline())
     for kind in reversed(_KINDS):
-        for absence in absences(topology, kind).values():
+        for absence in list_absences(topology, kind).values():
             if absence.notice.by == BY and node in {None, absence.node} and (absence.notice.job == job.id or not own):
                 try:
                     await job.control(absence.removal_command())

@@ -18,7 +18,7 @@ from dwd.base.releases import Release, series_at
 from dwd.base.units import natural_sort_key
 from dwd.cluster.decommission.gather import Survey
 from dwd.cluster.survival.assessor import Assessor
-from dwd.features.backup.capture.status import status_of
+from dwd.features.backup.capture.status import read_policy_status
 from dwd.features.backup.catalogue.entries import policies
 from dwd.features.backup.context import DrContext
 from dwd.features.diagnosis.core.machine import Disk
@@ -115,11 +115,13 @@ class Preflight:
         return [checks.check_disk_space(disks)]
 
     async def _check_backups(self) -> list[PreflightResult]:
-        statuses = [await status_of(self._dr, record.name, record.value) async for record in policies(self._dr).each()]
+        statuses = [
+            await read_policy_status(self._dr, record.name, record.value) async for record in policies(self._dr).each()
+        ]
         return [checks.check_backups({status.name: status.rpo_seconds for status in statuses})]
 
     async def _check_budgets(self) -> list[PreflightResult]:
-        return [checks.check_error_budget(await SloReader(self._meta, self._survey.clock).current())]
+        return [checks.check_error_budget(await SloReader(self._meta, self._survey.clock).read_current_statuses())]
 
     async def _check_release(
         self, target: Release, rows: Sequence[NodeRow], switcher: Switcher, *, fetches: bool

@@ -10,7 +10,7 @@ from dwd.base.ids import CONTROL_GROUP
 from dwd.base.releases import THIS, THIS_SERIES, Release, series_at
 from dwd.features.alerting.signals import gauges
 from dwd.features.context import FeatureContext
-from dwd.features.upgrade.core.status import UpgradeStatus, Waits, job_of, upgrade_status
+from dwd.features.upgrade.core.status import UpgradeStatus, Waits, find_upgrade_job, upgrade_status
 from dwd.features.upgrade.store import UpgradeStore
 from dwd.meta.client import MetaClient
 
@@ -24,7 +24,9 @@ def upgrade_progress(meta: MetaClient, clock: Clock, releases: Iterable[str] = (
     if not running and {row.version_newest for row in meta.view.topology().nodes} == {THIS_SERIES.version}:
         running = {THIS}
     newest = next(reversed(UpgradeStore(meta, clock).read_cached_history(meta.view)), None)
-    return upgrade_status(newest, job_of(meta.view.live_jobs()), running, series_at(meta.version(CONTROL_GROUP)))
+    return upgrade_status(
+        newest, find_upgrade_job(meta.view.live_jobs()), running, series_at(meta.version(CONTROL_GROUP))
+    )
 
 
 async def add_status(context: FeatureContext, reply: Any) -> None:
@@ -32,7 +34,7 @@ async def add_status(context: FeatureContext, reply: Any) -> None:
     reply.upgrade = "" if upgrade.waits is Waits.NOTHING else upgrade.summary
 
 
-def signals(context: FeatureContext) -> gauges.Values:
+def collect_upgrade_gauges(context: FeatureContext) -> gauges.Values:
     status, now_ms = upgrade_progress(context.meta, context.clock), context.clock.unix_ms()
     yield gauges.UPGRADE_HALTED, status.waits is Waits.OPERATOR, {}
     yield gauges.UPGRADE_UNFINALIZED, max(0, now_ms - (status.since_unix_ms or now_ms)) / 1000, {}

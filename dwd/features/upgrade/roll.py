@@ -26,10 +26,10 @@ from dwd.features.metrics.local import STEP
 from dwd.features.slo.core.burns import describe_breach
 from dwd.features.upgrade import abort, node_upgrader
 from dwd.features.upgrade.context import UpgradeContext
-from dwd.features.upgrade.core.arguments import bad_arguments, parse_spec
+from dwd.features.upgrade.core.arguments import bad_arguments_error, parse_spec
 from dwd.features.upgrade.core.canary import (
     SoakCursor,
-    child_fault,
+    describe_child_failure,
     describe_memory_leak,
     describe_regression,
     has_restarted,
@@ -81,7 +81,7 @@ class RollKind:
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         if force:
-            raise bad_arguments("an upgrade cannot be forced", "skip individual checks with `--waive`")
+            raise bad_arguments_error("an upgrade cannot be forced", "skip individual checks with `--waive`")
         if RESUME in arguments:
             return await self._plan_resume(arguments)
         spec = parse_spec(arguments, method=self._context.method)
@@ -188,7 +188,7 @@ class RollKind:
     async def _plan_resume(self, arguments: Mapping[str, str]) -> JobPlan:
         upgrade = await self._store.require_newest()
         if dict(arguments) != {RESUME: str(upgrade.number)}:
-            raise bad_arguments(
+            raise bad_arguments_error(
                 "only the latest upgrade can be resumed, and only with its original options",
                 "use `dwctl upgrade resume`",
             )
@@ -330,7 +330,7 @@ class Soak:
             return f"it is running {node.release} again"
         if has_restarted(self._watch, node.uptime_seconds, now_ms):
             return f"its daemon exited after {format_duration(round(self._watch.uptime_seconds))}"
-        return child_fault(self._watch, node, now_ms) or next(iter(node.faults), "")
+        return describe_child_failure(self._watch, node, now_ms) or next(iter(node.faults), "")
 
     async def _find_regression(self, *, last: bool) -> str:
         """Checks for regressions once per metric sample. Until the last check, a fault must appear twice in a row."""

@@ -22,7 +22,7 @@ from dwd.base.releases import SERIES, Release, skips_a_series
 from dwd.base.units import first_few
 from dwd.features.upgrade import abort
 from dwd.features.upgrade.context import UpgradeContext
-from dwd.features.upgrade.core.arguments import bad_arguments
+from dwd.features.upgrade.core.arguments import bad_arguments_error
 from dwd.features.upgrade.core.values import FINALIZE, ROLLBACK, Method, Phase, Upgrade
 from dwd.features.upgrade.ports import Downgrader
 from dwd.meta.core.control.commands import AskJob
@@ -54,7 +54,7 @@ class RollbackKind:
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         if arguments:
-            raise bad_arguments(
+            raise bad_arguments_error(
                 "a rollback takes no arguments", "omit the arguments; a rollback always reverts the latest upgrade"
             )
         upgrade = await self._store.require_newest()

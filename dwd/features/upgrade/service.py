@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 
 from dwd.base.errors import Conflict
 from dwd.features.upgrade.context import UpgradeContext
-from dwd.features.upgrade.core.status import job_of
+from dwd.features.upgrade.core.status import find_upgrade_job
 from dwd.features.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, Phase, PreflightResult, UpgradeSpec
 from dwd.features.upgrade.migrations.engine import MigrationEngine
 from dwd.features.upgrade.roll import RESUME
@@ -30,19 +30,19 @@ class UpgradeService:
         self._context, self._jobs, self.migrations = context, jobs, migrations
         self.store, self.method, self.findings = context.store, context.method, findings
 
-    async def job(self) -> JobRow | None:
+    async def find_live_job(self) -> JobRow | None:
         """Returns the live job that owns the newest upgrade, or else any other live upgrade job.
 
         The other job may not have claimed the upgrade yet, or may need no upgrade record.
         """
-        upgrade, other = await self.store.newest(), job_of(self._context.meta.view.live_jobs())
+        upgrade, other = await self.store.newest(), find_upgrade_job(self._context.meta.view.live_jobs())
         if upgrade is not None and (row := await self._context.live_job(upgrade.job)) is not None:
             return row
         return None if other is None else await self._context.live_job(other.job)
 
     async def pause(self) -> JobRow:
         """Pauses the job. A switch that was already requested still completes. Raises Conflict if no job runs."""
-        if (row := await self.job()) is None:
+        if (row := await self.find_live_job()) is None:
             upgrade = await self.store.require_newest()
             message = f"there is no running job to pause: the phase is {upgrade.phase.value!r}"
             raise Conflict("upgrade.not_running", message, hint="see `dwctl upgrade status`")
@@ -51,7 +51,7 @@ class UpgradeService:
     async def resume(self, *, by: str) -> JobRow:
         """Resumes a paused job, or starts a new one if the last one ended early. Raises Conflict otherwise."""
         jobs = self._jobs
-        if (row := await self.job()) is not None:
+        if (row := await self.find_live_job()) is not None:
             return await jobs.ask(row.job, JobWish.RESUME, deadline=self._context.deadline())
         upgrade = await self.store.require_newest()
         if upgrade.phase in {Phase.FINALIZED, Phase.ROLLED_BACK}:

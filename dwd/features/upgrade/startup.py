@@ -22,4 +22,4 @@ async def start(context: FeatureContext) -> None:
     local = LocalMigrations(host=context.host, databases=databases, files=context.files, scratch=scratch, clock=clock)
     context.get(RpcServer).add(MigratingService(local).register)
     if context.get(Kubernetes).stateful_set:
-        context.workers.add(await context.build("dwd.features.upgrade.kubernetes.wiring:token_issuer"))
+        context.workers.add(await context.build("dwd.features.upgrade.kubernetes.wiring:build_token_issuer"))

@@ -6,7 +6,7 @@ from dwd.api.admin.why.explanation import Explanation, Reason
 from dwd.api.admin.why.snapshot import ClusterSnapshot
 from dwd.base import subjects
 from dwd.features.context import FeatureContext
-from dwd.features.upgrade.core.status import Waits, job_of
+from dwd.features.upgrade.core.status import Waits, find_upgrade_job
 from dwd.features.upgrade.progress import upgrade_progress
 from dwd.features.upgrade.store import UpgradeStore
 
@@ -19,13 +19,13 @@ async def explain(context: FeatureContext, _seen: ClusterSnapshot, name: str) ->
         id=str(newest[0].number) if newest else "none",
         what="upgrade",
         standing=upgrade_progress(context.meta, context.clock).summary,
-        reasons=reasons(context),
+        reasons=list_wait_reasons(context),
         subjects=tuple(subjects.upgrade(upgrade.number) for upgrade in newest),
     )
 
 
-def reasons(context: FeatureContext) -> tuple[Reason, ...]:
-    status, job = upgrade_progress(context.meta, context.clock), job_of(context.jobs.live())
+def list_wait_reasons(context: FeatureContext) -> tuple[Reason, ...]:
+    status, job = upgrade_progress(context.meta, context.clock), find_upgrade_job(context.jobs.live())
     if status.waits in {Waits.OPERATOR, Waits.FINALIZING}:
         return (Reason(about="the upgrade", waits_for=f"an operator: {status.summary}", next=status.next),)
     if job is not None:

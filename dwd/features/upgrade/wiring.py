@@ -103,7 +103,9 @@ def _get_upgrade_context(context: FeatureContext) -> UpgradeContext:
     if (hook := context.get(Upgrade).hook) is not None:
         switchers[Method.HOOK] = HookSwitcher(hook, context.clock)
     if context.get(Kubernetes).stateful_set:
-        switchers[Method.KUBERNETES] = lazy.load_now("dwd.features.upgrade.kubernetes.wiring:switcher")(context)
+        switchers[Method.KUBERNETES] = lazy.load_now(
+            "dwd.features.upgrade.kubernetes.wiring:build_kubernetes_switcher"
+        )(context)
 
     def get_switcher(method: Method) -> Switcher:
         if method not in switchers:

@@ -18,7 +18,7 @@ from dwd.base.user_files import decode
 from dwd.features.vulnerabilities.core import database
 from dwd.features.vulnerabilities.core.external import read
 from dwd.features.vulnerabilities.core.osv import OsvRecord
-from dwd.features.vulnerabilities.core.values import Advisory, sanitized
+from dwd.features.vulnerabilities.core.values import Advisory, sanitize_text
 from dwd.features.vulnerabilities.inventory import PRODUCTS
 from dwd.features.vulnerabilities.online.nvd import Nvd
 from dwd.net.keys.signing_keys import read_signing_key, write_signing_key
@@ -69,16 +69,18 @@ def _read_dump(dump: Path, now_unix_ms: int) -> tuple[list[Advisory], int]:
     try:
         for number, (name, content) in enumerate(_files(dump)):
             if len(content) > RECORD_BYTES_MAX or number >= RECORDS_MAX:
-                raise _make_dump_error(dump, f"the size limit was exceeded at {sanitized(name)}")
+                raise _make_dump_error(dump, f"the size limit was exceeded at {sanitize_text(name)}")
             text = decode(content)
-            record = read(OsvRecord, text.encode() if name.endswith(".json") else _parse_yaml(text), sanitized(name))
+            record = read(
+                OsvRecord, text.encode() if name.endswith(".json") else _parse_yaml(text), sanitize_text(name)
+            )
             advisories += record.advisories()
             if (modified := int(record.modified.timestamp() * 1000)) <= now_unix_ms:
                 newest = max(newest, modified)
     except Corrupt as error:
         raise _make_dump_error(dump, error.message) from None
     except (OSError, EOFError, RuntimeError, zipfile.BadZipFile, zlib.error, yaml.YAMLError) as error:
-        raise _make_dump_error(dump, sanitized(str(error))) from None
+        raise _make_dump_error(dump, sanitize_text(str(error))) from None
     if not advisories:
         raise _make_dump_error(dump, "it contains no advisories for Python packages")
     return advisories, newest

@@ -36,7 +36,7 @@ async def load_advisories(source: Offline | Online, components: Sequence[Compone
     return await asyncio.to_thread(_consult, source, components, now_unix_ms)
 
 
-def text_of(path: Path) -> str:
+def read_input_file(path: Path) -> str:
     """Reads a text file. Raises InvalidArgument advisories.file."""
     try:
         return read_text(path, bytes_max=TEXT_BYTES_MAX)
@@ -45,9 +45,9 @@ def text_of(path: Path) -> str:
         raise InvalidArgument("advisories.file", message, hint="check the path and its permissions") from None
 
 
-def ignores_of(path: Path | None, now_unix_ms: int) -> tuple[Ignore, ...]:
+def load_ignore_file(path: Path | None, now_unix_ms: int) -> tuple[Ignore, ...]:
     """Reads the ignore file, if there is one. Raises InvalidArgument."""
-    return read_ignores(text_of(path), str(path), day_of(now_unix_ms)) if path else ()
+    return read_ignores(read_input_file(path), str(path), day_of(now_unix_ms)) if path else ()
 
 
 def _consult(source: Offline, components: Sequence[Component], now_unix_ms: int) -> AdvisorySet:
@@ -55,7 +55,7 @@ def _consult(source: Offline, components: Sequence[Component], now_unix_ms: int)
         return AdvisorySet(
             doubts=(f"the database {source.path} was not used: no public key was specified to verify it",)
         )
-    key = database.public_key(source.public_key)
+    key = database.parse_public_key(source.public_key)
     try:
         with source.path.open("rb") as stream:
             lines = iter(partial(stream.readline, database.LINE_BYTES_MAX), b"")

@@ -18,7 +18,7 @@ from packaging.requirements import InvalidRequirement, Requirement
 from packaging.utils import canonicalize_name
 
 from dwd.features.vulnerabilities.core.products import KNOWN
-from dwd.features.vulnerabilities.core.values import PYPI, Component, merge_components, sanitized
+from dwd.features.vulnerabilities.core.values import PYPI, Component, merge_components, sanitize_text
 from dwd.features.vulnerabilities.core.versions import normalize_version
 
 INSTALLED = "installed"
@@ -53,7 +53,7 @@ def _read_package(distribution: metadata.Distribution) -> Component | None:
     """Converts a distribution to a component. Returns None for an empty folder left by an interrupted pip."""
     reported = distribution.metadata
     name, version, licence = (
-        sanitized((reported.get_all(key) or [""])[0]) for key in ("Name", "Version", "License-Expression")
+        sanitize_text((reported.get_all(key) or [""])[0]) for key in ("Name", "Version", "License-Expression")
     )
     needs = []
     for line in reported.get_all("Requires-Dist") or ():

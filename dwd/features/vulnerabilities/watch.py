@@ -23,7 +23,7 @@ from dwd.features.vulnerabilities.core.ignores import Ignore
 from dwd.features.vulnerabilities.core.matcher import day_of, evaluate
 from dwd.features.vulnerabilities.core.reports import severity_counts
 from dwd.features.vulnerabilities.core.values import AdvisorySet, Component, NodeScan, Scan, ScanOutcome
-from dwd.features.vulnerabilities.inputs import Offline, ignores_of, load_advisories
+from dwd.features.vulnerabilities.inputs import Offline, load_advisories, load_ignore_file
 from dwd.features.vulnerabilities.online.lookup import Online
 from dwd.meta.core.command_versions import TOO_EARLY
 from dwd.meta.core.control.events import commands
@@ -133,7 +133,7 @@ class ScanWatch:
         """Returns the ignored findings, what is wrong with their file, and the hash of all inputs."""
         plan, today = self._plan, day_of(now)
         try:
-            ignores, trouble = ignores_of(plan.ignore, now), AdvisorySet()
+            ignores, trouble = load_ignore_file(plan.ignore, now), AdvisorySet()
         except InvalidArgument as error:
             ignores, trouble = (), AdvisorySet(doubts=(error.message,))
         inputs: list[object] = [

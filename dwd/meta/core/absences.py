@@ -80,7 +80,7 @@ def absence_command(kind: AbsenceKind, node: NodeId, notice: Notice) -> SetSetti
     return SetSetting(name=key_of(kind, node), value=json.dumps(asdict(notice), ensure_ascii=False))
 
 
-def absences(topology: Topology, kind: AbsenceKind) -> dict[NodeId, Absence]:
+def list_absences(topology: Topology, kind: AbsenceKind) -> dict[NodeId, Absence]:
     """Returns all absences of a kind by node, including expired ones. Unreadable rows are skipped."""
     prefix = f"{PREFIX}{kind}."
     parsed = (
@@ -95,7 +95,10 @@ def barred_from_leading(topology: Topology, now_ms: int) -> frozenset[NodeId]:
     """Returns the nodes that must not be given leadership now."""
     kinds = (AbsenceKind.FAILOVER, AbsenceKind.RELIEF)
     return frozenset(
-        absence.node for kind in kinds for absence in absences(topology, kind).values() if absence.is_active(now_ms)
+        absence.node
+        for kind in kinds
+        for absence in list_absences(topology, kind).values()
+        if absence.is_active(now_ms)
     )
 
 

@@ -55,7 +55,7 @@ def upgrade(tx: Tx) -> None:
 def find_outcome(tx: Tx, once: Once, at: At) -> Outcome | None:
     """Returns the request's earlier outcome. On None, the caller applies the command and then calls `store_outcome`.
 
-    An earlier success is returned as Conflict meta.answered_before, from which `receipt_of` extracts the receipt. It is
+    An earlier success is returned as Conflict meta.answered_before, from which `extract_earlier_receipt` extracts the receipt. It is
     an error because the retry changed nothing, so the object does not use the blocks that the retry uploaded. Conflict
     objects.idempotency_key_reused means that the key belongs to another request.
     """
@@ -96,7 +96,7 @@ def store_outcome(tx: Tx, once: Once, outcome: Outcome, at: At) -> None:
     )
 
 
-def receipt_of(error: DwError) -> Receipt | None:
+def extract_earlier_receipt(error: DwError) -> Receipt | None:
     """Extracts the original receipt from a meta.answered_before error. Returns None for any other error."""
     receipt_hex = error.fields.get("receipt")
     if error.code != ANSWERED or not isinstance(receipt_hex, str):

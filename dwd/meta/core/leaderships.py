@@ -70,7 +70,7 @@ def plan_moves(
     balance = _Balance(led, takers=takers, resting=resting, loads=loads or {})
     moves: list[Move] = []
     while len(moves) < moves_max:
-        chain = balance.next_chain()[:moves_max] or balance.next_relief()
+        chain = balance.plan_count_transfers()[:moves_max] or balance.plan_load_transfers()
         if not chain or len(moves) + len(chain) > moves_max:
             break
         for move in chain:
@@ -105,7 +105,7 @@ class _Balance:
         self._load[move.source] -= self._loads.get(move.group, 0.0)
         self._load[move.target] += self._loads.get(move.group, 0.0)
 
-    def next_chain(self) -> list[Move]:
+    def plan_count_transfers(self) -> list[Move]:
         """Returns a chain of transfers from a node that leads too many groups to one with too few, if any."""
         fewest = min((self._count[node] for node in self._takers), default=0)
         searched: set[NodeId] = set()
@@ -116,7 +116,7 @@ class _Balance:
                 return chain
         return []
 
-    def next_relief(self) -> list[Move]:
+    def plan_load_transfers(self) -> list[Move]:
         """Returns a transfer or an exchange that reduces a busy node's load, or an empty list."""
         for source in sorted(self._takers, key=lambda n: (-self._load[n], n)):
             for group in sorted(self._movable[source].keys() & self._loads.keys()):

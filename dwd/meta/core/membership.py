@@ -22,7 +22,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, ReplicaId
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Domain, Liveness, NodeRow, NodeStanding
-from dwd.meta.core.pins import Pin, decode_pin, setting_of, voters_setting
+from dwd.meta.core.pins import Pin, decode_pin, pin_setting_name, voters_setting
 from dwd.raft.core.configuration_codec import MEMBERS_WITHOUT_RELAYS_MAX
 from dwd.raft.core.types import ChangeKind, Configuration, Member, MemberRole
 
@@ -45,7 +45,7 @@ class Desired:
     witnesses: tuple[NodeId, ...] = ()
 
     @property
-    def voting(self) -> tuple[NodeId, ...]:
+    def voting_nodes(self) -> tuple[NodeId, ...]:
         return (*self.voters, *self.witnesses)
 
     def role_of(self, node: NodeId) -> MemberRole | None:
@@ -151,9 +151,9 @@ def _choose_witnesses(
     return tuple(sorted(row.node for row in left))
 
 
-def pin_of(topology: Topology, group: GroupId) -> Pin | None:
+def find_pinned_members(topology: Topology, group: GroupId) -> Pin | None:
     """Returns the group's members as fixed by an operator, or None if they are chosen automatically. Raises Corrupt."""
-    return decode_pin(group, topology.setting(setting_of(group)))
+    return decode_pin(group, topology.setting(pin_setting_name(group)))
 
 
 def compute_target_members(topology: Topology, group: GroupId, present: Configuration) -> Desired:
@@ -165,7 +165,7 @@ def compute_target_members(topology: Topology, group: GroupId, present: Configur
     everywhere = group == CONTROL_GROUP
     if resharding := topology.shard_map.resharding_of(group):
         return _choose_resharding_members(resharding.voters, present)
-    pin = pin_of(topology, group)
+    pin = find_pinned_members(topology, group)
     if pin is None:
         mixed = topology.setting(voters_setting(group)) == THREE_AND_TWO
         return choose_members(topology.nodes, present, everywhere=everywhere, witnesses=mixed)
@@ -251,9 +251,9 @@ def _plan_voter_changes(wanted: Desired, members: Mapping[NodeId, Member], seen:
     coming = [n for n in wanted.voters if _has_role(members, n, MemberRole.LEARNER) and n in seen.caught_up]
     awaited = [n for n in wanted.voters if _has_role(members, n, MemberRole.LEARNER) and n in seen.reachable]
     voter_count = len(seen.configuration.voters()) + len(coming)
-    if coming and voter_count < len(wanted.voting) and voter_count % 2 == 0 and len(awaited) > len(coming):
+    if coming and voter_count < len(wanted.voting_nodes) and voter_count % 2 == 0 and len(awaited) > len(coming):
         coming, voter_count = [], voter_count - len(coming)
-    going = _choose_leaving_voters(wanted, seen, voter_count - len(wanted.voting))
+    going = _choose_leaving_voters(wanted, seen, voter_count - len(wanted.voting_nodes))
     if not (coming or going) or not _keeps_quorum(coming, going, seen):
         return None
     promoted = [StepChange(kind=ChangeKind.PROMOTE, node=n, replica=members[n].replica) for n in coming]
@@ -271,7 +271,7 @@ def _choose_leaving_voters(wanted: Desired, seen: LeaderView, surplus: int) -> l
     wrong = sorted((n for n in wrong if n != seen.leader), key=lambda n: (_is_working(n, seen), n in holding, n))
     if wanted.witnesses and not all(n in holding and _is_working(n, seen) for n in wanted.voters):
         wrong = [n for n in wrong if n not in holding or n not in wanted.witnesses]
-    switching_roles = [n for n in wrong if n in wanted.voting]
+    switching_roles = [n for n in wrong if n in wanted.voting_nodes]
     return wrong[:surplus] if surplus > 0 else switching_roles[:1]
 
 
@@ -284,8 +284,8 @@ def _demote_or_remove(wanted: Desired, member: Member) -> StepChange:
 
 def _plan_additions(wanted: Desired, members: Mapping[NodeId, Member], seen: LeaderView) -> Step | None:
     """Plans to add members, future voters first. They start as learners, except witnesses, which need no data."""
-    coming = [n for n in (*wanted.voting, *wanted.learners) if n not in members and n in seen.admissible]
-    in_bulk = len(members) > MEMBERS_WITHOUT_RELAYS_MAX and set(wanted.voting).isdisjoint(coming)
+    coming = [n for n in (*wanted.voting_nodes, *wanted.learners) if n not in members and n in seen.admissible]
+    in_bulk = len(members) > MEMBERS_WITHOUT_RELAYS_MAX and set(wanted.voting_nodes).isdisjoint(coming)
     changes = tuple(
         StepChange(
             kind=ChangeKind.ADD_WITNESS if node in wanted.witnesses else ChangeKind.ADD_LEARNER,

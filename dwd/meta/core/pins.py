@@ -40,7 +40,7 @@ def voters_setting(group: GroupId) -> str:
     return f"raft.voters.{group}"
 
 
-def setting_of(group: GroupId) -> str:
+def pin_setting_name(group: GroupId) -> str:
     """Returns the name of the setting that holds the group's pin."""
     return f"{PREFIX}{group}"
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import assert_never
 
 from dwd.base.errors import Conflict, DwError, InvalidArgument, InvariantViolation, VersionRefused
-from dwd.base.migrations import checksum_changed
+from dwd.base.migrations import checksum_changed_error
 from dwd.meta.core.migrations import backfill, steps
 from dwd.meta.core.migrations.commands import VERSION_ACTIVE, LowerVersion, MigrateRows, MigrationCommand, SetVersion
 from dwd.meta.core.outcome import FATAL
@@ -44,7 +44,7 @@ def _upgrade_version(tx: Tx, known: Versions, active: int, command: SetVersion, 
         )
     if target > AUTOMATIC:
         if command.checksum not in {"", known.checksum(target)}:
-            raise checksum_changed(f"a migration of version {target}", "the group's log")
+            raise checksum_changed_error(f"a migration of version {target}", "the group's log")
         steps.upgrade_schema(tx, known.migrations, target, by=command.by, at=at)
         return
     try:

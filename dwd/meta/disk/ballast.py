@@ -6,7 +6,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 from dwd.base.errors import NoSpace
-from dwd.base.limits import ballast_of, reserve_of
+from dwd.base.limits import ballast_bytes, disk_reserve_bytes
 from dwd.runtime.files import Files
 
 KEPT_FOR_START = 1 / 8
@@ -21,7 +21,7 @@ def adjust_ballast(files: Files, path: Path, free: int, total: int, *, starting:
 
     Returns the number of bytes freed. Raises DwError.
     """
-    full_bytes = ballast_of(total)
+    full_bytes = ballast_bytes(total)
     startup_bytes = int(full_bytes * KEPT_FOR_START)
     with suppress(NoSpace), closing(files.open(path, create=True)) as file:
         size = file.size()
@@ -32,5 +32,5 @@ def adjust_ballast(files: Files, path: Path, free: int, total: int, *, starting:
                 file.sync()  # ext4 reuses the blocks only after a commit of its journal
                 return size - remaining
         elif not starting:
-            file.allocate(full_bytes if free >= 2 * reserve_of(total) + full_bytes else startup_bytes)
+            file.allocate(full_bytes if free >= 2 * disk_reserve_bytes(total) + full_bytes else startup_bytes)
     return 0

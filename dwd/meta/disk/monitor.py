@@ -12,7 +12,7 @@ from pathlib import Path
 import structlog
 
 from dwd.base.errors import DwError
-from dwd.base.limits import ballast_of, reserve_of
+from dwd.base.limits import ballast_bytes, disk_reserve_bytes
 from dwd.base.units import MIB, format_bytes
 from dwd.meta.disk.ballast import adjust_ballast
 from dwd.runtime.files import Files
@@ -50,11 +50,13 @@ class DiskMonitor:
     @property
     def available(self) -> int:
         """The bytes that new objects can use. The log needs real space even while databases have free pages."""
-        return max(0, min(self.free + self.reusable - reserve_of(self.total), self.free - ballast_of(self.total)))
+        return max(
+            0, min(self.free + self.reusable - disk_reserve_bytes(self.total), self.free - ballast_bytes(self.total))
+        )
 
-    def why_full(self) -> str:
+    def explain_if_full(self) -> str:
         """Returns the reason why the disk counts as full, or an empty string if it has space."""
-        reserve = format_bytes(reserve_of(self.total))
+        reserve = format_bytes(disk_reserve_bytes(self.total))
         return f"its last {reserve} are reserved for deletes and administration" if self.is_full else ""
 
     def watch(self, callback: Callable[[], None]) -> Callable[[], None]:
@@ -67,9 +69,9 @@ class DiskMonitor:
         self.free, self.total = await asyncio.to_thread(self._adjust_and_measure, starting=starting)
         if not self.total:
             return
-        margin = ballast_of(self.total) // 8  # keeps both states from changing with every request
+        margin = ballast_bytes(self.total) // 8  # keeps both states from changing with every request
         self.is_full = self.available <= margin * self.is_full
-        self.is_low = self.free < 2 * reserve_of(self.total) + margin * self.is_low
+        self.is_low = self.free < 2 * disk_reserve_bytes(self.total) + margin * self.is_low
         for callback in self._watchers:
             callback()
 

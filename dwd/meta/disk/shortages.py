@@ -89,7 +89,7 @@ class DiskShortages:
         if type(command) in _STORING or (type(command) is MergeRemote and _has_body(command)):
             self._require_space(group)
 
-    def admit_upload(self, bucket: str, key: str) -> None:
+    def check_upload(self, bucket: str, key: str) -> None:
         """Raises NoSpace if the key's shard is full, so that no body is written in vain."""
         if self.by_node():
             self._require_space(self._view.group_of(bucket, key))

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from dwd.base.errors import NotFound, Unavailable
 from dwd.base.ids import GroupId, LogIndex, group_kind
-from dwd.base.limits import ballast_of
+from dwd.base.limits import ballast_bytes
 from dwd.meta.disk.monitor import DiskMonitor
 from dwd.meta.store.databases import Databases
 from dwd.meta.store.vacuum import REWRITE_BYTES_MAX
@@ -61,7 +61,7 @@ class VacuumWorker:
         return self._host.applied(group), self._disk.free.bit_length() if self._is_urgent else -1
 
     async def _vacuum(self, group: GroupId) -> None:
-        state, spare_bytes = self._get_vacuum_state(group), self._disk.free - ballast_of(self._disk.total) // 2
+        state, spare_bytes = self._get_vacuum_state(group), self._disk.free - ballast_bytes(self._disk.total) // 2
         if self._host.leads(group) and len(self._host.status(group).configuration.voters()) > 1:
             spare_bytes = min(spare_bytes, REWRITE_BYTES_MAX)  # a long rewrite here would stop the whole group
         result = await self._host.examine(

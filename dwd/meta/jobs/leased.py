@@ -109,7 +109,7 @@ class LeasedJob:
         return self._step, self._done, self._cursor
 
     @property
-    def share_done(self) -> float | None:
+    def fraction_done(self) -> float | None:
         """The completed fraction of the work, or None if the job has reported no total."""
         return min(1.0, self._done / self._total) if self._total else None
 

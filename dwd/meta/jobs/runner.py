@@ -24,7 +24,7 @@ from dwd.meta.core.control.queries import GetJob
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.fencing import FENCED
 from dwd.meta.jobs.core.retries import NO_PROGRESS, PAUSED_KINDS, is_outage, is_transition
-from dwd.meta.jobs.core.spread import TURN_SECONDS, TURNS_MAX, can_lease, turn_seconds
+from dwd.meta.jobs.core.spread import TURN_SECONDS, TURNS_MAX, can_lease, lease_delay_seconds
 from dwd.meta.jobs.fencing import fence_shards
 from dwd.meta.jobs.kinds import JobKind, LeaseLost
 from dwd.meta.jobs.leased import JobOptions, LeasedJob
@@ -144,7 +144,7 @@ class JobRunner:
         """Registers the gauges of the jobs on this node. Closing the returned stack unregisters them."""
 
         def read_progress() -> metrics.Reading:
-            shares = [(job, job.share_done) for job in self._running.values()]
+            shares = [(job, job.fraction_done) for job in self._running.values()]
             return [
                 (share, {"kind": job.kind, "job_id": job_name(job.id)}) for job, share in shares if share is not None
             ]
@@ -183,7 +183,8 @@ class JobRunner:
             row
             for row in free
             if now - self._seen[row.job, row.epoch]
-            >= turn_seconds(row, self._node, rows=rows, up=up) + (DECLINED_SECONDS if row.job in self._declined else 0)
+            >= lease_delay_seconds(row, self._node, rows=rows, up=up)
+            + (DECLINED_SECONDS if row.job in self._declined else 0)
         ]
 
     async def _lease_job(self, row: JobRow) -> None:
@@ -392,7 +393,7 @@ class JobRunner:
 
     def _pause_seconds(self, failures: int) -> float:
         full = backoff.exponential(failures - 1, self._options.retry_min, self._options.retry_max)
-        return backoff.jittered(full, self._rng)
+        return backoff.add_jitter(full, self._rng)
 
 
 async def _always_admit(_: object) -> str:

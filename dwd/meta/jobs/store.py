@@ -10,7 +10,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.base.ids import JobId, job_name
 from dwd.base.job_arguments import normalize_values
-from dwd.base.remarks import without_secrets
+from dwd.base.remarks import mask_secrets
 from dwd.meta.core.control.commands import AskJob, CreateJob
 from dwd.meta.core.control.job_rows import JobRow, JobWish, arguments_of, plan_hash
 from dwd.meta.core.control.queries import NEWEST, GetJob, JobsAnswer, ListJobs
@@ -146,4 +146,4 @@ def _redact_reason(arguments: Mapping[str, str]) -> dict[str, str]:
 
     Every role can read that argument, and it is copied to events, records and certificates.
     """
-    return {name: without_secrets(text) if name == "reason" else text for name, text in arguments.items()}
+    return {name: mask_secrets(text) if name == "reason" else text for name, text in arguments.items()}

@@ -65,7 +65,7 @@ class GrpcPeers:
     def leader_changed(self, group: GroupId, leader: NodeId) -> None:
         for node, link in self._links.list_streams():
             if node != leader:
-                link.give_up_groups({group}, "the group has a new leader")
+                link.fail_group_requests({group}, "the group has a new leader")
 
     async def close(self) -> None:
         await self._links.close()
@@ -115,7 +115,7 @@ class _Link(RpcClient[meta_pb2.Request, meta_pb2.Reply, None, Any]):
         if self._silence_timer is None:
             self._silence_timer = asyncio.get_running_loop().call_later(LOOK_SECONDS, self._fail_unresponsive)
 
-    def give_up_groups(self, groups: set[GroupId], why: str) -> None:
+    def fail_group_requests(self, groups: set[GroupId], why: str) -> None:
         """Fails the pending requests for these groups."""
         self.give_up(lambda pending: pending.request.group in groups, Unavailable("meta.given_up", why))
 
@@ -139,7 +139,7 @@ class _Link(RpcClient[meta_pb2.Request, meta_pb2.Reply, None, Any]):
         if not self._is_only_slow() and (
             silent := self._silence.detect_silent_groups(waiting, self._clock.monotonic())
         ):
-            self.give_up_groups(silent, "timed out")
+            self.fail_group_requests(silent, "timed out")
         self._silence_timer = asyncio.get_running_loop().call_later(LOOK_SECONDS, self._fail_unresponsive)
 
 

@@ -43,7 +43,7 @@ class Checkpointer:
                     frames, moved = self._connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_PASSIVE)
                     return frames == moved
         except StorageFailed as error:
-            self.note_failure(error)
+            self.record_failure(error)
             raise
         self._wal_pages = self._pages_at_last_attempt = 0
         return True
@@ -58,7 +58,7 @@ class Checkpointer:
             with suppress(NoSpace, Busy):
                 self.run(truncate=True)
 
-    def note_failure(self, error: StorageFailed) -> None:
+    def record_failure(self, error: StorageFailed) -> None:
         """Records an I/O error, so that all later checkpoints are refused. A full disk is not recorded."""
         if not isinstance(error, NoSpace):
             self._failure = error

@@ -265,7 +265,7 @@ def check_identity(
             hint="run a dwd binary that supports both versions until the active version has been raised",
         )
     require_unchanged(
-        versions.migrations, applied_table.rows(SqliteTx(connection)), f"the migration history of group {group}"
+        versions.migrations, applied_table.list_applied(SqliteTx(connection)), f"the migration history of group {group}"
     )
 
 

@@ -144,7 +144,7 @@ class Databases:
 
     def stored(self) -> set[GroupId]:
         """Lists the groups that have files on this node, even if the Raft host does not know them. Blocks on I/O."""
-        return stored_groups(self._files, self._root)
+        return list_stored_groups(self._files, self._root)
 
     def make_child(self, copies: Sequence[Path], resharding: Resharding, child: GroupId) -> SnapshotMeta:
         """Durably creates the database of a shard that results from a split or merge, and returns its log position.
@@ -256,7 +256,7 @@ class Databases:
             callback(parts)
 
 
-def stored_groups(files: Files, root: Path) -> set[GroupId]:
+def list_stored_groups(files: Files, root: Path) -> set[GroupId]:
     """Returns the groups that have files below `root`."""
     names = files.list(root) if files.exists(root) else []
     matches = [match for name in names if (match := _FOLDER.fullmatch(name))]
@@ -337,7 +337,7 @@ def _merge(
 ) -> SnapshotMeta:
     at = At(index=after.index, stamp=after.stamp)
     with left, right:
-        merge.prepare(SqliteTx(left), SqliteTx(right), at)
+        merge.prepare_parents(SqliteTx(left), SqliteTx(right), at)
     right.close()
     left.execute("ATTACH ? AS other", (str(right_path),))
     with left:

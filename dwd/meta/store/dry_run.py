@@ -52,7 +52,7 @@ def dry_run_migrations(
         at, stepper = At(index=position.index, stamp=position.stamp), Stepper(known, target, batch_rows=BATCH_ROWS)
         rows, seconds, pacer = 0, 0.0, Pacer(PACE)
         try:
-            if applied_table.scope_of(tx) is Scope.SHARD and bounds.read_trim_bounds(tx):
+            if applied_table.detect_group_kind(tx) is Scope.SHARD and bounds.read_trim_bounds(tx):
                 tx.run("DELETE FROM trimming")  # backfills wait for a trim, which never runs here
             while not stop.is_set() and (command := stepper.next(state := applied_table.read(tx))):
                 began = clock.monotonic()

@@ -47,7 +47,7 @@ class Generations:
             raise Corrupt("meta.database_missing", f"{path} does not exist")
         return path
 
-    def databases(self) -> list[Path]:
+    def list_databases(self) -> list[Path]:
         """Returns the paths of all databases, live or not."""
         paths = [self._directory / name / DATABASE for name in self._list_names() if _NAME.fullmatch(name) is not None]
         return [path for path in paths if self._files.exists(path)]
@@ -106,7 +106,7 @@ class Generations:
             raise Corrupt("meta.database_missing", f"{self._directory} has no live database")
         return path
 
-    def sweep(self) -> None:
+    def remove_unused(self) -> None:
         """Removes every generation but the live one."""
         live = self.live()
         for name in self._list_names():
@@ -134,7 +134,7 @@ class Generations:
         if self._files.exists(pointer):
             self._files.remove(pointer)
             self._files.sync_directory(self._directory)
-        self.sweep()
+        self.remove_unused()
         self.sweep_mirrors()
 
     def _list_names(self) -> list[str]:

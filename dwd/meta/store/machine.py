@@ -169,7 +169,7 @@ class SqliteMachine:
             raise
         except StorageFailed as error:
             if self._opened is not None:
-                self._opened.checkpointer.note_failure(error)
+                self._opened.checkpointer.record_failure(error)
             raise
         self._position = position
         self._note_replay(entries)
@@ -193,7 +193,7 @@ class SqliteMachine:
             with translate_db_errors(doing):
                 yield opened.connection, opened.checkpointer
         except StorageFailed as error:
-            opened.checkpointer.note_failure(error)
+            opened.checkpointer.record_failure(error)
             raise
         if was_closed:
             self.rest()
@@ -232,7 +232,7 @@ class SqliteMachine:
             self.close()
             self._load(connection, path)
         self._damaged = None
-        self._generations.sweep()
+        self._generations.remove_unused()
         self._notify_changes(everything=True)
 
     def state_hash(self, index: LogIndex | None = None) -> StateHash | None:
@@ -299,7 +299,7 @@ class SqliteMachine:
         return self._open.connection
 
     def _recover_files(self, path: Path) -> None:
-        self._generations.sweep()
+        self._generations.remove_unused()
         self._generations.sweep_mirrors()
         reload_wal(self._files, path)
 

@@ -37,7 +37,7 @@ class Mirrors:
     def __bool__(self) -> bool:
         return bool(self._running)
 
-    def advance(self, children: Iterable[GroupId]) -> bool:
+    def copy_next_pages(self, children: Iterable[GroupId]) -> bool:
         """Copies some more pages. Returns whether all copies have caught up. Raises NoSpace, Busy, StorageFailed."""
         for child in children:
             backup = self._ensure_backup(child)
@@ -51,7 +51,7 @@ class Mirrors:
         return True
 
     def finish(self, child: GroupId) -> Path:
-        """Completes an up-to-date copy and returns its path. The caller owns the file. Raises as `advance` does."""
+        """Completes an up-to-date copy and returns its path. The caller owns the file. Raises as `copy_next_pages` does."""
         backup = self._ensure_backup(child)
         with translate_db_errors("copying the database"):
             backup.step()

@@ -20,10 +20,10 @@ def create_first(generations: Generations, cluster: ClusterId, group: GroupId, v
 
     Raises Corrupt if an existing database has applied entries: its CURRENT file was lost, and it may be the last copy.
     """
-    for path in generations.databases():
+    for path in generations.list_databases():
         if database.read_applied_index(path, vfs) > 0:
             raise Corrupt("meta.current_missing", f"{path} contains data, but the CURRENT file is missing")
-    generations.sweep()
+    generations.remove_unused()
     path = generations.create_next()
     with closing(database.connect(path, vfs=vfs, create=True)) as connection:
         database.create(connection, cluster=cluster, group=group, version=version)

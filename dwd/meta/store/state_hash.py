@@ -23,7 +23,7 @@ import apsw
 
 from dwd.base.errors import Corrupt, InvariantViolation
 from dwd.base.ids import LogIndex
-from dwd.base.sql_text import identifier, placeholders
+from dwd.base.sql_text import placeholders, quote_identifier
 from dwd.meta.core.tx import Row
 from dwd.meta.store import database
 from dwd.meta.store.row_hash import DEFINITION, MODULUS, SUM_BYTES, rows_hash
@@ -233,13 +233,13 @@ class StateHasher:
         keyed = sorted((place, name, cid) for name, place, cid in columns if place)
         if not keyed:
             raise InvariantViolation(f"table {table} has no primary key and cannot be scanned")
-        names = ", ".join(identifier(name) for _, name, _ in keyed)
+        names = ", ".join(quote_identifier(name) for _, name, _ in keyed)
         marks = placeholders(len(keyed))
         return _Progress(
             table=table,
             places=tuple(cid for _, _, cid in keyed),
-            first=f"SELECT * FROM {identifier(table)} ORDER BY {names} LIMIT ?",
-            next=f"SELECT * FROM {identifier(table)} WHERE ({names}) > ({marks}) ORDER BY {names} LIMIT ?",
+            first=f"SELECT * FROM {quote_identifier(table)} ORDER BY {names} LIMIT ?",
+            next=f"SELECT * FROM {quote_identifier(table)} WHERE ({names}) > ({marks}) ORDER BY {names} LIMIT ?",
         )
 
     def _finish_scan(self, position: SnapshotMeta) -> Scan:
@@ -253,7 +253,7 @@ class StateHasher:
         return Scan(finished=True, rows=0, found=corruption)
 
     def _hash_table(self, table: str) -> int:
-        rows = self._connection.execute(f"SELECT * FROM {identifier(table)}")
+        rows = self._connection.execute(f"SELECT * FROM {quote_identifier(table)}")
         return rows_hash(rows) % MODULUS
 
     def _read_schema(self) -> dict[str, str]:

@@ -183,7 +183,7 @@ class CheckpointWorker:
                 await self._apply_verdict(status, verdict)
 
     def _is_checkpoint_due(self, watch: _Watch, status: GroupStatus, now: float) -> bool:
-        if self._checker.take_suspicion(status.group) and (status.alarm is None or now >= watch.at + DISPUTE_SECONDS):
+        if self._checker.pop_suspicion(status.group) and (status.alarm is None or now >= watch.at + DISPUTE_SECONDS):
             return True
         new_entries = status.applied - watch.index
         return new_entries >= CHECKPOINT_ENTRIES or (new_entries > 0 and now >= watch.at + CHECKPOINT_SECONDS)

@@ -185,7 +185,7 @@ class MembershipWorker:
                 self._refusals.start_backoff(node)
                 _log.info("removed replica not dropped yet", group=group, member_node=hex_id(node), error=str(error))
             else:
-                self._refusals.forget(node)
+                self._refusals.clear_backoff(node)
                 del self._leaving[node, group, replica]
 
     def _plan_step(self, status: GroupStatus) -> Step | None:
@@ -267,7 +267,7 @@ class MembershipWorker:
             self._refusals.start_backoff(change.node)
             _log.info("replica not created yet", group=status.group, member_node=hex_id(change.node), error=str(error))
             return None
-        self._refusals.forget(change.node)
+        self._refusals.clear_backoff(change.node)
         role = MemberRole.WITNESS if witness else MemberRole.LEARNER
         return Member(node=change.node, replica=replica, role=role)
 
@@ -291,8 +291,8 @@ class Refusals:
         now = self._clock.monotonic()
         _, delay, first_failed_at = self._until.get(node, (now, REFUSED_SECONDS_MIN, now))
         if now - first_failed_at >= STARTING_SECONDS:
-            delay = backoff.doubled(delay, REFUSED_SECONDS_MIN, REFUSED_SECONDS_MAX)
+            delay = backoff.double_pause(delay, REFUSED_SECONDS_MIN, REFUSED_SECONDS_MAX)
         self._until[node] = (now + delay, delay, first_failed_at)
 
-    def forget(self, node: NodeId) -> None:
+    def clear_backoff(self, node: NodeId) -> None:
         self._until.pop(node, None)

@@ -83,7 +83,7 @@ class Finder:
 
     def moved(self) -> tuple[Hint, ...]:
         """Returns the nodes whose address differs from the one in the control group."""
-        return self._table.hints.uncommitted()
+        return self._table.hints.list_uncommitted()
 
     async def round(self, also: Sequence[str] = ()) -> frozenset[NodeId]:
         """Runs one discovery round, and returns the nodes that answered, each verified by its certificate.
@@ -107,7 +107,7 @@ class Finder:
     async def _probe_candidates(self, asked: Sequence[Candidate]) -> frozenset[NodeId]:
         """Tries each address once, concurrently, and returns the nodes that answered."""
         table = self._table
-        table.hints.drop_leads()
+        table.hints.clear_reported_addresses()
         own = table.own
         if own is None:
             return frozenset()
@@ -127,7 +127,7 @@ class Finder:
         if reply is None:
             return None
         if reply.answered is not None:
-            table.learn(reply.answered)
+            table.record_announcement(reply.answered)
         for heard in reply.heard:
             table.record_gossip(heard)
         return node

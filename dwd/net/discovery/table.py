@@ -65,7 +65,7 @@ class AddressTable:
 
     def handle_announcement(self, word: Hint) -> GossipReply:
         """Handles another node's announcement, and returns the reply."""
-        self.learn(word)
+        self.record_announcement(word)
         heard = self.hints.list_hints()
         if len(heard) > HEARD_MAX:
             start = self._next % len(heard)
@@ -73,10 +73,10 @@ class AddressTable:
             heard = (*heard[start:], *heard[:start])[:HEARD_MAX]
         return GossipReply(answered=self.own, heard=heard)
 
-    def learn(self, hint: Hint) -> None:
+    def record_announcement(self, hint: Hint) -> None:
         """Records an address that a node announced itself."""
         before = self.hints.address(hint.node)
-        if self.hints.learn(hint):
+        if self.hints.record_announcement(hint):
             _log.info("a node's address changed", peer=hex_id(hint.node), address=hint.address, before=before)
             self.on_learned()
 
@@ -89,7 +89,7 @@ class AddressTable:
 
     async def save_changes(self) -> None:
         """Saves the addresses if they changed. A failed write is only logged, and matters only if the node restarts."""
-        present = Remembered(own=self.own or self._previous, hints=self.hints.uncommitted())
+        present = Remembered(own=self.own or self._previous, hints=self.hints.list_uncommitted())
         if present == self._written:
             return
         try:

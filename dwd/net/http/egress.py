@@ -98,7 +98,7 @@ class AddressRefused(PermissionError):
     """The policy forbids an address. It is an OSError, so that aiohttp tries the host's next address."""
 
 
-async def permitted_addresses(host: str, port: int, reach: EgressPolicy) -> tuple[str, ...]:
+async def resolve_permitted(host: str, port: int, reach: EgressPolicy) -> tuple[str, ...]:
     """Resolves a host, and returns those of its addresses that may be dialled. The caller sets the deadline.
 
     Raises PermissionDenied outgoing.address_refused where there is none, and Unavailable outgoing.failed.
@@ -117,9 +117,9 @@ async def permitted_addresses(host: str, port: int, reach: EgressPolicy) -> tupl
 async def connect_permitted(host: str, port: int, reach: EgressPolicy) -> socket.socket:
     """Connects to the first permitted address that accepts. The caller sets the deadline.
 
-    Raises OSError, and as `permitted_addresses` does.
+    Raises OSError, and as `resolve_permitted` does.
     """
-    *earlier, last = await permitted_addresses(host, port, reach)
+    *earlier, last = await resolve_permitted(host, port, reach)
     for address in earlier:
         with suppress(OSError):
             async with asyncio.timeout(DIAL_SECONDS):
@@ -140,14 +140,14 @@ async def send_guarded_request(
 ) -> AsyncIterator[aiohttp.ClientResponse]:
     """Sends a request on a new connection and yields the response. `seconds` also covers reading the body.
 
-    `authority` (PEM) replaces the system's CA certificates. Raises what `permitted_addresses` raises.
+    `authority` (PEM) replaces the system's CA certificates. Raises what `resolve_permitted` raises.
     """
     sent = {"Accept-Encoding": "identity", **(headers or {})}
     try:
         async with asyncio.timeout(seconds):
             target = URL(url)
             tls = await asyncio.to_thread(client_context, authority) if target.scheme == "https" else True
-            addresses = await permitted_addresses(target.raw_host or "", target.port or 0, reach)
+            addresses = await resolve_permitted(target.raw_host or "", target.port or 0, reach)
             connector = aiohttp.TCPConnector(resolver=_PinnedResolver(addresses), use_dns_cache=False, ssl=tls)
             async with (
                 aiohttp.ClientSession(connector=connector, auto_decompress=False) as session,

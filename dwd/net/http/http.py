@@ -148,7 +148,7 @@ def acknowledged_bytes(connection: socket.socket) -> int:
     return int(count)
 
 
-def counts_acknowledged_bytes(connection: socket.socket) -> bool:
+def has_ack_counter(connection: socket.socket) -> bool:
     """Returns whether the kernel has the counter that `acknowledged_bytes` reads."""
     try:
         return len(connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _BYTES_ACKED.size)) == _BYTES_ACKED.size
@@ -156,7 +156,7 @@ def counts_acknowledged_bytes(connection: socket.socket) -> bool:
         return False
 
 
-def joined_headers(request: web.BaseRequest) -> dict[str, str]:
+def join_headers(request: web.BaseRequest) -> dict[str, str]:
     """Returns the headers by lowercase name, with repeated values joined by commas."""
     headers: dict[str, str] = {}
     for raw_name, raw_value in request.raw_headers:

@@ -105,7 +105,7 @@ class Permit:
 
     def taken(self) -> None:
         """Notes that a request has consumed all received bytes."""
-        self._limiter.forget_bytes(self)
+        self._limiter.release_head_bytes(self)
 
     def mark_busy(self) -> None:
         """Marks the connection as busy."""
@@ -183,7 +183,7 @@ class ConnectionLimiter:
     def count_refusal(self) -> None:
         _REFUSED.add(1, listener=self.name)
 
-    def sweep(self) -> None:
+    def close_overdue(self) -> None:
         """Closes the connections whose request headers are overdue. Call it about once a second."""
         latest = self._clock.monotonic() - self.limits.head_seconds
         while self._heads:
@@ -219,7 +219,7 @@ class ConnectionLimiter:
             holding = (permit for permit in self._heads.values() if permit.held)
             self._evict(next(holding, place), TOO_MANY_BYTES)
 
-    def forget_bytes(self, place: Permit) -> None:
+    def release_head_bytes(self, place: Permit) -> None:
         self.head_bytes -= place.held
         place.held = 0
 
@@ -242,7 +242,7 @@ class ConnectionLimiter:
         place.left = True
         place.cut = _ignore_cut  # it refers to the connection, which refers to its permit
         self._remove_from_waiting(place)
-        self.forget_bytes(place)
+        self.release_head_bytes(place)
         self.count -= 1
         self.busy -= place.busy
         peer = self._addresses[place.address]

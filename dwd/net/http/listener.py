@@ -182,7 +182,7 @@ class Listener:
     def _sweep_now(self) -> None:
         """Closes overdue connections, and reschedules itself while any connections remain."""
         self._sweep = None
-        self._limiter.sweep()
+        self._limiter.close_overdue()
         self._slots.evict_silent()
         if self._limiter.count or self._slots.connections:
             self._schedule_sweep()

@@ -60,7 +60,7 @@ class TrustedProxies:
         self._networks, self.proxy_protocol = tuple(networks), proxy_protocol
         self.trusts = lru_cache(maxsize=4_096)(self._trusts)
 
-    def client_of(self, peer: Sender, headers: Mapping[str, str]) -> Sender:
+    def resolve_client(self, peer: Sender, headers: Mapping[str, str]) -> Sender:
         if not self.trusts(peer.address):
             return peer
         address, forwarded = peer.address, headers.get("x-forwarded-for")

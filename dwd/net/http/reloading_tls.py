@@ -8,7 +8,7 @@ import structlog
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.user_files import read_keys
-from dwd.net.http.tls import load_pair, server_context
+from dwd.net.http.tls import load_pair, new_server_context
 from dwd.runtime.worker import Progress
 
 RELOAD_SECONDS = 30.0
@@ -25,7 +25,7 @@ class ReloadingTls:
         self.name = f"node.tls.{listener}"
         self._certificate = certificate
         self._key = key
-        self.context = server_context()
+        self.context = new_server_context()
         self._seen = self._stat_files()
         try:
             self.chain = self._load()

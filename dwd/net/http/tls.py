@@ -16,7 +16,7 @@ from dwd.runtime import portable
 CONTEXTS_KEPT_MAX = 16
 
 
-def server_context() -> ssl.SSLContext:
+def new_server_context() -> ssl.SSLContext:
     """Returns a new context, which has no certificate yet."""
     context = _apply_crypto_policy(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER))
     prefer_aes_128(context)

@@ -39,14 +39,14 @@ def new_access_key() -> AccessKey:
 
 def encrypt_secret(ring: Keyring, key: AccessKey) -> bytes:
     """Encrypts the key's secret for storage in the control group. Decryption requires the same key ID."""
-    return ring.for_purpose(PURPOSE).seal(key.secret.encode(), context=context_of(key.id))
+    return ring.for_purpose(PURPOSE).seal(key.secret.encode(), context=secret_context(key.id))
 
 
 def decrypt_secret(ring: Keyring, access_key: str, sealed: bytes) -> str:
     """Reverses `encrypt_secret`. `ring` must be a view for PURPOSE, which callers can cache. Raises Corrupt."""
-    return ring.open(sealed, context=context_of(access_key)).decode()
+    return ring.open(sealed, context=secret_context(access_key)).decode()
 
 
-def context_of(access_key: str) -> bytes:
+def secret_context(access_key: str) -> bytes:
     """Returns the context that an encrypted secret is bound to."""
     return b"access key\0" + access_key.encode()

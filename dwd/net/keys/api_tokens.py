@@ -39,7 +39,7 @@ def new_api_token() -> ApiToken:
     return ApiToken(id=token_id, word=word, digest=_hash_token(word))
 
 
-def id_of(word: str) -> str | None:
+def parse_token_id(word: str) -> str | None:
     """Returns the token's ID, or None if the text is not a token."""
     match = _TOKEN.fullmatch(word)
     return None if match is None else match[1]
@@ -47,7 +47,7 @@ def id_of(word: str) -> str | None:
 
 def parse_bearer_token_id(authorization: str) -> str:
     """Returns the unverified token ID in an Authorization header of any scheme, or an empty string."""
-    return id_of(authorization.partition(" ")[2].strip()) or ""
+    return parse_token_id(authorization.partition(" ")[2].strip()) or ""
 
 
 def matches_token_digest(word: str, digest: bytes) -> bool:

@@ -13,7 +13,7 @@ PURPOSE = "remote keys"
 def encrypt_remote_keys(ring: Keyring, remote: str, *, secret_key: str, session_token: str) -> bytes:
     """Encrypts credentials, bound to this remote's name."""
     plain = encode_remote_keys(secret_key, session_token)
-    return ring.for_purpose(PURPOSE).seal(plain, context=context_of(remote))
+    return ring.for_purpose(PURPOSE).seal(plain, context=remote_key_context(remote))
 
 
 def encode_remote_keys(secret_key: str, session_token: str) -> bytes:
@@ -23,10 +23,10 @@ def encode_remote_keys(secret_key: str, session_token: str) -> bytes:
 
 def decrypt_remote_keys(ring: Keyring, remote: str, sealed: bytes) -> tuple[str, str]:
     """Returns (secret key, session token). `ring` must be a view for PURPOSE. Raises Corrupt or VersionRefused."""
-    secret_key, session_token = json.loads(ring.open(sealed, context=context_of(remote)))
+    secret_key, session_token = json.loads(ring.open(sealed, context=remote_key_context(remote)))
     return secret_key, session_token
 
 
-def context_of(remote: str) -> bytes:
+def remote_key_context(remote: str) -> bytes:
     """Returns the encryption context for a remote's credentials."""
     return b"remote\0" + remote.encode()

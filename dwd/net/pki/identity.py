@@ -38,7 +38,7 @@ from dwd.net.keys.node_encryption import NodeKeyPair, key_pair_of
 from dwd.net.pki.credentials import Credential, check_pair
 from dwd.net.pki.peers import check_cluster_id, check_validity, load_certificate, parse_identity
 from dwd.net.pki.renewal import Life, get_validity_period
-from dwd.net.pki.trust import authorities_of, authority_name, bundle_of, find_issuer
+from dwd.net.pki.trust import authority_name, build_ca_bundle, find_issuer, parse_ca_bundle
 from dwd.runtime import portable
 from dwd.runtime.private_files import PRIVATE_DIRECTORY, write_private
 
@@ -106,7 +106,7 @@ def renew(directory: Path, identity: Identity, *, certificate: bytes, key: bytes
 
 def set_trusted_authorities(directory: Path, identity: Identity, authorities: Iterable[bytes]) -> Identity:
     """Trust exactly these authorities (PEM), durably. Raises Corrupt when none signed the node's certificate."""
-    bundle = bundle_of(authorities)
+    bundle = build_ca_bundle(authorities)
     trusting = replace(identity, credential=replace(identity.credential, authority=bundle))
     _verify_identity(directory, trusting, None)
     write_private(directory / AUTHORITY_FILE, bundle, mode=0o644)
@@ -204,7 +204,7 @@ def get_ca_validity_periods(identity: Identity) -> dict[str, Life]:
 @lru_cache(maxsize=1)
 def _parse_validity_periods(bundle: bytes) -> tuple[tuple[str, Life], ...]:
     """Parses each CA's validity period. It is cached, because alerts and metrics ask every few seconds."""
-    return tuple((authority_name(authority), get_validity_period(authority)) for authority in authorities_of(bundle))
+    return tuple((authority_name(authority), get_validity_period(authority)) for authority in parse_ca_bundle(bundle))
 
 
 def issuer_name(identity: Identity) -> str:

@@ -28,7 +28,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, NodeId, hex_id, parse_hex_id
 from dwd.base.validation.fields import Refusal, TextField, declare
 from dwd.base.validation.names import NAME_FORM
-from dwd.base.validation.rules import length
+from dwd.base.validation.rules import length_rule
 
 NODE_DOMAIN = "node.dwd"
 """The DNS name every node's certificate carries: for callers who accept any node of the cluster."""
@@ -39,7 +39,7 @@ NAME = declare(
     TextField(
         name="operator.name",
         about="The name of an operator, as it appears in a certificate.",
-        rules=(length(1, 64), NAME_FORM),
+        rules=(length_rule(1, 64), NAME_FORM),
         refusal=Refusal(code="security.bad_name"),
     )
 )

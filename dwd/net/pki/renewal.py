@@ -65,7 +65,7 @@ def is_due(certificate: Life, authority: Life, lasting: timedelta, now_ms: int) 
     return left <= lasting / RENEW_AT and left + SLACK / 10 < reachable
 
 
-def alarm_of(life: Life, now_ms: int) -> Alarm:
+def get_expiry_alarm(life: Life, now_ms: int) -> Alarm:
     """Returns the alarm level for a certificate or authority with this validity period."""
     left = timedelta(seconds=life.seconds_left(now_ms))
     whole = timedelta(milliseconds=life.ends_unix_ms - life.begins_unix_ms) - BACKDATE

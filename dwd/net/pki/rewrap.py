@@ -36,7 +36,7 @@ class Rewrapper:
         return self._reencrypt(authority.PURPOSE, box, authority.CONTEXT)
 
     def rewrap_access_key(self, access_key: str, box: bytes) -> bytes:
-        return self._reencrypt(access_keys.PURPOSE, box, access_keys.context_of(access_key))
+        return self._reencrypt(access_keys.PURPOSE, box, access_keys.secret_context(access_key))
 
     def rewrap_bucket_key(self, bucket: str, box: bytes) -> bytes:
         return self._reencrypt(BUCKET_PURPOSE, box, bucket.encode())
@@ -46,7 +46,7 @@ class Rewrapper:
         return self._reencrypt(NAMED_PURPOSE, box, name.encode())
 
     def rewrap_remote_keys(self, name: str, box: bytes) -> bytes:
-        return self._reencrypt(remote_keys.PURPOSE, box, remote_keys.context_of(name))
+        return self._reencrypt(remote_keys.PURPOSE, box, remote_keys.remote_key_context(name))
 
     def rewrap_record_secret(self, path: str, box: bytes) -> bytes:
         return self._reencrypt(RECORD_PURPOSE, box, path.encode())

@@ -20,7 +20,7 @@ AUTHORITIES_MAX = 8
 """The most authorities in one bundle. A rotation needs two."""
 
 
-def authorities_of(bundle: bytes) -> tuple[x509.Certificate, ...]:
+def parse_ca_bundle(bundle: bytes) -> tuple[x509.Certificate, ...]:
     """Returns the authorities in a PEM bundle. Raises Unauthenticated if it is malformed, empty or has too many."""
     try:
         authorities = x509.load_pem_x509_certificates(bundle)
@@ -33,7 +33,7 @@ def authorities_of(bundle: bytes) -> tuple[x509.Certificate, ...]:
     return tuple(authorities)
 
 
-def bundle_of(certificates: Iterable[bytes]) -> bytes:
+def build_ca_bundle(certificates: Iterable[bytes]) -> bytes:
     """Joins certificates into a PEM bundle, in order and without duplicates."""
     return b"".join(dict.fromkeys(certificate_pem(load_certificate(pem)) for pem in certificates))
 
@@ -45,13 +45,13 @@ def authority_name(certificate: bytes | x509.Certificate) -> str:
 
 def authority_names(bundle: bytes) -> tuple[str, ...]:
     """The names of all authorities in a bundle, in its order."""
-    return tuple(authority_name(authority) for authority in authorities_of(bundle))
+    return tuple(authority_name(authority) for authority in parse_ca_bundle(bundle))
 
 
 def find_issuer(certificate: bytes | x509.Certificate, bundle: bytes) -> x509.Certificate | None:
     """The authority in `bundle` that signed `certificate`; None when none of them did."""
     parsed = certificate if isinstance(certificate, x509.Certificate) else load_certificate(certificate)
-    for authority in authorities_of(bundle):
+    for authority in parse_ca_bundle(bundle):
         try:
             parsed.verify_directly_issued_by(authority)
         except (ValueError, TypeError, InvalidSignature):

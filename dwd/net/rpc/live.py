@@ -69,9 +69,9 @@ class LiveCalls:
 
     def end_streams(self, error: DwError, chosen: Callable[[Peer], bool]) -> int:
         """Ends the streams of the chosen peers with `error`, and returns their number."""
-        return self.end_each(lambda stream: error if chosen(stream.peer) else None)
+        return self.end_matching_streams(lambda stream: error if chosen(stream.peer) else None)
 
-    def end_each(self, judge: Callable[[LiveCall], DwError | None]) -> int:
+    def end_matching_streams(self, judge: Callable[[LiveCall], DwError | None]) -> int:
         """Ends each stream for which `judge` returns an error, and returns their number."""
         ending = [(s, error) for s in self._streams if s.ended_by is None and (error := judge(s)) is not None]
         for stream, error in ending:

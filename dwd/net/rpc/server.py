@@ -161,7 +161,7 @@ class RpcServer:
                 return error
             return None
 
-        return self._live.end_each(find_denial)
+        return self._live.end_matching_streams(find_denial)
 
     def close_all(self, error: DwError) -> int:
         """Ends all streams with `error`, and returns their number."""

@@ -10,7 +10,7 @@ from dwd.base.policy import Goal
 from dwd.blocks.placement.core.layout import Layout, decode_layout
 from dwd.blocks.placement.goals import GOAL
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView
-from dwd.meta.core.absences import AbsenceKind, absences
+from dwd.meta.core.absences import AbsenceKind, list_absences
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceRow, DeviceState, Liveness, NodeStanding
 from dwd.meta.view import ControlView
@@ -58,7 +58,9 @@ class ControlTopology:
         cached = self._layouts
         self._layouts = {row.epoch: cached.get(row.epoch) or decode_layout(row.layout) for row in topology.layouts}
         self._newest = self._layouts[topology.layout.epoch] if topology.layout is not None else None
-        spared = {node: absence.until_ms or 0 for node, absence in absences(topology, AbsenceKind.MAINTENANCE).items()}
+        spared = {
+            node: absence.until_ms or 0 for node, absence in list_absences(topology, AbsenceKind.MAINTENANCE).items()
+        }
         self._devices = {row.device: _view(topology, row, spared.get(row.node, 0)) for row in topology.devices}
         self._seen = topology
 

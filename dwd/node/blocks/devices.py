@@ -97,7 +97,7 @@ class DeviceSet:
         self.slots = slots
         self._starts = starts
 
-    def open_devices(self) -> tuple[OwnDevice, ...]:
+    def list_open_devices(self) -> tuple[OwnDevice, ...]:
         return tuple(slot.device for slot in self.slots if slot.device is not None)
 
     def clear_suspicion(self, device: DeviceId) -> None:

@@ -16,7 +16,7 @@ async def open_devices(setup: DeviceSetup, opener: DeviceOpener) -> DeviceSet:
     devices = DeviceSet(opener.slots, setup.starts)
     for error in errors:
         if error is not None and (isinstance(error, Conflict | VersionRefused) or not isinstance(error, DwError)):
-            for device in devices.open_devices():
+            for device in devices.list_open_devices():
                 await device.close()
             raise error
     return devices

@@ -138,7 +138,7 @@ def _build_rebuilder(
     rebuilder = Rebuilder(
         topology=topology,
         fragments=router,
-        readers={purpose: store.repair_reader(purpose) for purpose in (Purpose.REPAIR, Purpose.URGENT)},
+        readers={purpose: store.create_repair_reader(purpose) for purpose in (Purpose.REPAIR, Purpose.URGENT)},
         memory=store.background,
         clock=clock,
         at_once=settings.repair.concurrent_blocks,
@@ -172,7 +172,10 @@ async def _find_nearly_full(fleet: GrpcFleet) -> set[DeviceId]:
 def _build_presence(
     topology: Topology, store: ErasureBlockStore, router: FragmentRouter, catalogue: BlockCatalogue, clock: Clock
 ) -> Presence:
-    recount, reader = Recount(topology=topology, fragments=router, clock=clock), store.repair_reader(Purpose.URGENT)
+    recount, reader = (
+        Recount(topology=topology, fragments=router, clock=clock),
+        store.create_repair_reader(Purpose.URGENT),
+    )
     salvager = Salvager(recount=recount, reader=reader, catalogue=catalogue, topology=topology, clock=clock)
     return Presence(recount=recount, catalogue=catalogue, topology=topology, clock=clock, salvager=salvager)
 

@@ -6,7 +6,7 @@ from dwd.base.ids import NodeId, stamp_ms
 from dwd.blocks.devices.ports import DeviceService
 from dwd.blocks.pins.cluster import SILENCE_SECONDS, ClusterPins
 from dwd.blocks.pins.messages import PinAnswer, PinQuery
-from dwd.blocks.pins.rpc.service import ask_peer, serve_pins
+from dwd.blocks.pins.rpc.service import query_peer_pins, serve_pins
 from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
 from dwd.node.network import Network
 from dwd.objects.context import Context
@@ -33,13 +33,13 @@ def connect_pins(own_node: NodeId, network: Network, context: Context, devices: 
 
     async def handle_query(query: PinQuery) -> PinAnswer:
         if not query.checks_space:
-            return await context.pins.answer(query)
+            return await context.pins.report_pins(query)
         disks = await devices.stats(recount=False)
         full = (disk for disk in disks if disk.available_bytes < NEARLY_FULL_RESERVES * disk.reserve_bytes)
         return PinAnswer(full_devices=tuple(disk.device for disk in full if disk.total_bytes))
 
     async def query_node(node: NodeId, query: PinQuery) -> PinAnswer:
-        return await (handle_query(query) if node == own_node else ask_peer(network.channels, node, query))
+        return await (handle_query(query) if node == own_node else query_peer_pins(network.channels, node, query))
 
     def list_nodes() -> dict[NodeId, bool]:
         rows = context.meta.view.topology().nodes

@@ -53,6 +53,6 @@ def translate_argument_errors() -> Iterator[None]:
         raise InvalidArgument("node.argument", message, hint="check the path") from error
 
 
-def say(text: str) -> None:
+def print_line(text: str) -> None:
     sys.stdout.write((escape_lines(text) if sys.stdout.isatty() else text) + "\n")
     sys.stdout.flush()

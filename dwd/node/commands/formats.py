@@ -11,7 +11,7 @@ import typer
 
 from dwd.base.exits import Exit, exit_code
 from dwd.base.migrations import Scope
-from dwd.node.commands.common import ConfigOption, JsonFlag, say
+from dwd.node.commands.common import ConfigOption, JsonFlag, print_line
 from dwd.runtime.importing import speed_up_imports
 
 if TYPE_CHECKING:
@@ -51,7 +51,7 @@ def about(as_json: JsonFlag = False) -> None:
         "formats",
         *(f"  {entry.version:>4}  {entry.name}" for entry in FORMATS),
     ]
-    say(json.dumps(facts) if as_json else "\n".join(lines))
+    print_line(json.dumps(facts) if as_json else "\n".join(lines))
 
 
 def trial(config: ConfigOption = None, as_json: JsonFlag = False) -> None:
@@ -73,7 +73,7 @@ def trial(config: ConfigOption = None, as_json: JsonFlag = False) -> None:
         f"dwd {VERSION} {'cannot' if verdict.faults else 'can'} run on the data of {settings.node.name}",
     ]
     facts = {"faults": [fault.json_fields for fault in verdict.faults], "notes": verdict.notes, "tried": verdict.tried}
-    say(json.dumps(facts) if as_json else "\n".join(lines))
+    print_line(json.dumps(facts) if as_json else "\n".join(lines))
     if verdict.faults:
         raise typer.Exit(Exit.USAGE)
 
@@ -94,7 +94,9 @@ def examine(config: ConfigOption = None, as_json: JsonFlag = False) -> None:
     faults = refused or find_config_faults(settings, OsFiles(), clock=SystemClock()) or _run_trial(settings).faults
     series = {"series": THIS_SERIES.name, "follows": THIS_SERIES.follows, "version": THIS_SERIES.version}
     lines = [*map(str, faults), f"dwd {THIS} {'cannot' if faults else 'can'} run this node"]
-    say(json.dumps({**series, "faults": [fault.json_fields for fault in faults]}) if as_json else "\n".join(lines))
+    print_line(
+        json.dumps({**series, "faults": [fault.json_fields for fault in faults]}) if as_json else "\n".join(lines)
+    )
     if faults:
         raise typer.Exit(Exit.USAGE)
 
@@ -140,7 +142,7 @@ def migrate(
         "notes": result.notes,
         "applied": [asdict(row) for row in result.applied],
     }
-    say(json.dumps(facts) if as_json else "\n".join([*lines, *(f"note: {note}" for note in result.notes)]))
+    print_line(json.dumps(facts) if as_json else "\n".join([*lines, *(f"note: {note}" for note in result.notes)]))
     if error := next((run.error for run in result.runs if run.error), None):
         raise typer.Exit(exit_code(error))
 

@@ -10,7 +10,7 @@ from typing import Annotated
 import typer
 
 from dwd.base.errors import DwError
-from dwd.node.commands.common import ConfigOption, say
+from dwd.node.commands.common import ConfigOption, print_line
 from dwd.runtime.importing import speed_up_imports
 
 pod = typer.Typer(
@@ -44,7 +44,9 @@ def prepare(
     if zone_file is not None:
         write_private(zone_file, settings.node.zone.encode())
     clock, rng = SystemClock(), SystemRng()
-    asyncio.run(Preparation(settings=settings, api=api, cluster_name=cluster_name, clock=clock, rng=rng, say=say).run())
+    asyncio.run(
+        Preparation(settings=settings, api=api, cluster_name=cluster_name, clock=clock, rng=rng, say=print_line).run()
+    )
 
 
 @pod.command()
@@ -67,7 +69,7 @@ def examine(
         faults = tuple(map(str, find_config_faults(load(config, os.environ), OsFiles(), clock=SystemClock())))
     except DwError as error:
         faults = (" ".join(error.message.split()),)
-    say("\n".join(faults) or "the settings are valid")
+    print_line("\n".join(faults) or "the settings are valid")
     try:
         report.write_bytes(release_check.encode_check_report(Fitness(series=THIS_SERIES, faults=faults)))
     except OSError as error:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwd.base.escaping import quote_for_shell
-from dwd.node.commands.common import say
+from dwd.node.commands.common import print_line
 from dwd.runtime.importing import speed_up_imports
 
 if TYPE_CHECKING:
@@ -45,14 +45,14 @@ def quickstart(
         from dwd.node.main import run_daemon
         from dwd.node.setup.desired_state import DesiredState, read_desired_state
         from dwd.node.setup.provisioning import provision
-        from dwd.node.setup.quickstart import default_folder, prepare
+        from dwd.node.setup.quickstart import default_folder, prepare_store
         from dwd.runtime.clock import SystemClock, SystemRng
-        from dwd.runtime.notify import notifier_from
+        from dwd.runtime.notify import create_notifier
 
     folder = (directory or default_folder(os.environ)).absolute()
     listen = {key: address for key, address in (("s3", s3), ("admin", admin), ("grpc", grpc)) if address}
     desired = read_desired_state(os.environ)
-    settings = prepare(
+    settings = prepare_store(
         folder,
         listen,
         os.environ,
@@ -62,14 +62,14 @@ def quickstart(
         first_key=desired.key,
     )
     set_up = None if desired == DesiredState() else partial(provision, folder, settings, desired)
-    notifier = notifier_from(os.environ, greet=lambda: _print_welcome(folder, settings))
+    notifier = create_notifier(os.environ, greet=lambda: _print_welcome(folder, settings))
     sys.exit(run_daemon(settings, notifier=notifier, set_up=set_up))
 
 
 def _print_welcome(folder: Path, settings: Settings) -> None:
     from dwd.node.setup.quickstart import ENV, endpoint
 
-    say(
+    print_line(
         f"dwd is serving S3 at {endpoint(settings)}, from {folder}\n\n"
         "One node with one disk keeps one copy of each object (profile none). If the disk fails, all data is lost.\n"
         "To keep more copies, add disks or nodes: `dwctl help start-small-and-grow`\n\n"

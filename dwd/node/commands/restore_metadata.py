@@ -10,7 +10,7 @@ from typing import Annotated
 import typer
 
 from dwd.base.escaping import quote_for_shell
-from dwd.node.commands.common import ConfigOption, JsonFlag, say
+from dwd.node.commands.common import ConfigOption, JsonFlag, print_line
 from dwd.runtime.importing import speed_up_imports
 
 
@@ -52,21 +52,23 @@ def restore_metadata(
             "key_file": str(key_file),
             "warnings": result.warnings,
         }
-        say(json.dumps(facts))
+        print_line(json.dumps(facts))
         return
-    say(f"restored {' and '.join(restored)} of cluster {manifest.cluster} from {result.device}")
+    print_line(f"restored {' and '.join(restored)} of cluster {manifest.cluster} from {result.device}")
     if result.data:
-        say(f"  kept      every change acknowledged before {format_instant(manifest.unix_ms)}")
+        print_line(f"  kept      every change acknowledged before {format_instant(manifest.unix_ms)}")
         if result.warnings:
-            say("  lost      all later changes, which may be more than the node's last 5 seconds")
+            print_line("  lost      all later changes, which may be more than the node's last 5 seconds")
         else:
-            say("  lost      later changes: at most the node's last 5 seconds, unless the copy was late")
-        say("            the history of metrics and repairs")
-        say("  check     if the copy was late, objects that were later deleted, overwritten or moved between disks")
-        say("            may be listed but unreadable; `dwctl cluster verify` finds them")
+            print_line("  lost      later changes: at most the node's last 5 seconds, unless the copy was late")
+        print_line("            the history of metrics and repairs")
+        print_line(
+            "  check     if the copy was late, objects that were later deleted, overwritten or moved between disks"
+        )
+        print_line("            may be listed but unreadable; `dwctl cluster verify` finds them")
     else:
-        say("  lost      nothing")
-    say(f"  key file  {key_file}  (unchanged; keep a copy away from this machine)")
+        print_line("  lost      nothing")
+    print_line(f"  key file  {key_file}  (unchanged; keep a copy away from this machine)")
     for warning in result.warnings:
-        say(f"warning: {warning}")
-    say(f"next: dwd run{f' --config {quote_for_shell(config)}' if config else ''} (or start the service)")
+        print_line(f"warning: {warning}")
+    print_line(f"next: dwd run{f' --config {quote_for_shell(config)}' if config else ''} (or start the service)")

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwd.base.escaping import quote_for_shell
-from dwd.node.commands.common import ConfigOption, JsonFlag, say, seconds_option
+from dwd.node.commands.common import ConfigOption, JsonFlag, print_line, seconds_option
 from dwd.runtime.importing import speed_up_imports
 
 if TYPE_CHECKING:
@@ -37,7 +37,7 @@ def keygen(
     key, public = write_signing_key(file), Path(f"{file}.pub")
     write_private(public, f"{key}\n".encode(), mode=0o644)
     message = f"keep {file} secret\nnext, on every node: dwd slot trust {public.name}"
-    say(json.dumps({"public_key": key, "file": str(public)}) if as_json else message)
+    print_line(json.dumps({"public_key": key, "file": str(public)}) if as_json else message)
 
 
 @app.command(epilog="Example: dwd slot pack wheels --key release.key --out dwd-1.3.0.slot")
@@ -57,7 +57,7 @@ def pack(
     manifest = artefact.pack(wheels, out, read_signing_key(key, keygen="dwd slot keygen").sign)
     facts = {"release": manifest.release, "wheels": len(manifest.wheels), "file": str(out)}
     summary = f"{out} contains {manifest.release} in {counted(len(manifest.wheels), 'wheel')}"
-    say(
+    print_line(
         json.dumps(facts)
         if as_json
         else f"{summary}\nnext, on every node: dwd slot install {quote_for_shell(out.name)}"
@@ -73,9 +73,9 @@ def trust(
     """Trust artifacts signed with this key on this machine. Run it as root."""
     from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
 
-    changed = ReleaseDirectory(slots).trust(file)
+    changed = ReleaseDirectory(slots).add_trusted_key(file)
     message = f"{file.stem} is {'now' if changed else 'already'} trusted"
-    say(json.dumps({"key": file.stem, "changed": changed}) if as_json else message)
+    print_line(json.dumps({"key": file.stem, "changed": changed}) if as_json else message)
 
 
 @app.command(epilog="Example: dwd slot install dwd-1.3.0.slot")
@@ -116,7 +116,7 @@ def adopt(
 def _print_installed(result: InstallResult, *, as_json: bool) -> None:
     facts = {"release": str(result.slot.release), "path": str(result.slot.path), "changed": result.changed}
     message = f"{result.slot.release} is {'now' if result.changed else 'already'} in {result.slot.path}"
-    say(json.dumps(facts) if as_json else message)
+    print_line(json.dumps(facts) if as_json else message)
 
 
 @app.command("list", epilog="Example: dwd slot list --config /etc/dwd/dwd.toml")
@@ -124,10 +124,10 @@ def list_slots(config: ConfigOption = None, slots: SlotsOption = SLOTS, as_json:
     """List the installed releases, and show the active release and its status."""
     from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
     from dwd.node.config.load import load_leniently
-    from dwd.node.upgrade.slot_listing import listing_of
+    from dwd.node.upgrade.slot_listing import read_slot_listing
 
-    listing = listing_of(load_leniently(config, os.environ), ReleaseDirectory(slots))
-    say(json.dumps(listing.document()) if as_json else listing.text())
+    listing = read_slot_listing(load_leniently(config, os.environ), ReleaseDirectory(slots))
+    print_line(json.dumps(listing.document()) if as_json else listing.text())
 
 
 @app.command(epilog="Example: dwd slot activate 1.3.0 --config /etc/dwd/dwd.toml")
@@ -153,14 +153,14 @@ def activate(
 
     wanted, settings = Release.parse(release), load_leniently(config, os.environ)
     become_owner(settings.node.identity_dir)
-    report = (lambda _: None) if as_json else say
+    report = (lambda _: None) if as_json else print_line
     serves = asyncio.run(
         activation.activate(
             settings, config, ReleaseDirectory(slots), wanted, force=force, clock=SystemClock(), report=report
         )
     )
     text = f"{wanted} is running" if serves else f"{wanted} is active, but no supervisor is running\nnext: dwd slot run"
-    say(json.dumps({"active": str(wanted), "serves": serves}) if as_json else text)
+    print_line(json.dumps({"active": str(wanted), "serves": serves}) if as_json else text)
 
 
 @app.command(epilog="Example: dwd slot remove 1.1.0 --config /etc/dwd/dwd.toml")
@@ -179,7 +179,7 @@ def remove(
 
     wanted, link = Release.parse(release), _open_active_link(config, slots)
     cleanup.remove(link.release_dir, link.read(), wanted, force=force)
-    say(json.dumps({"removed": [str(wanted)]}) if as_json else f"removed {wanted}")
+    print_line(json.dumps({"removed": [str(wanted)]}) if as_json else f"removed {wanted}")
 
 
 @app.command(epilog="Example: dwd slot prune --config /etc/dwd/dwd.toml")
@@ -191,7 +191,7 @@ def prune(config: ConfigOption = None, slots: SlotsOption = SLOTS, as_json: Json
     done = cleanup.prune(link.release_dir, link.read())
     removed, kept = list(map(str, done.removed)), {str(release): why for release, why in done.kept.items()}
     lines = [f"removed {', '.join(removed) or 'nothing'}", *(f"kept {name}: {why}" for name, why in kept.items())]
-    say(json.dumps({"removed": removed, "kept": kept}) if as_json else "\n".join(lines))
+    print_line(json.dumps({"removed": removed, "kept": kept}) if as_json else "\n".join(lines))
 
 
 def _open_active_link(config: Path | None, slots: Path) -> ActiveLink:
@@ -227,7 +227,7 @@ def run(
         from dwd.node.config.load import load_leniently
         from dwd.node.upgrade.supervision import configure_log, supervise
         from dwd.runtime.clock import SystemClock
-        from dwd.runtime.notify import notifier_from
+        from dwd.runtime.notify import create_notifier
 
     settings = load_leniently(config, os.environ)
     configure_log(settings)
@@ -237,7 +237,7 @@ def run(
         ReleaseDirectory(slots),
         initial=Release.parse(initial) if initial else None,
         patience=Timeouts(ready_seconds=ready_seconds, probation_seconds=probation_seconds, stop_seconds=stop_seconds),
-        notifier=notifier_from(os.environ),
+        notifier=create_notifier(os.environ),
         clock=SystemClock(),
     )
     asyncio.run(supervising)

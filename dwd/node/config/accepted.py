@@ -28,9 +28,9 @@ _RULES_OF_ERRORS = {
 }
 
 
-def broken_rule(field: FieldInfo, error_type: str) -> tuple[str, str]:
+def find_violated_rule(field: FieldInfo, error_type: str) -> tuple[str, str]:
     """Returns the name of the rule that a pydantic error violates, and the values that the rule allows."""
-    rules = tuple(rules_of(field))
+    rules = tuple(list_field_rules(field))
     name = _RULES_OF_ERRORS.get(error_type, error_type)
     return next((rule for rule in rules if rule[0] == name), rules[0])
 
@@ -63,7 +63,7 @@ def _format_bound(bound: float, field: FieldInfo) -> str:
     return f"{bound:g}" if isinstance(bound, float) else str(bound)
 
 
-def rules_of(field: FieldInfo) -> Iterator[tuple[str, str]]:
+def list_field_rules(field: FieldInfo) -> Iterator[tuple[str, str]]:
     """Yields the name of each rule and what it allows, the rule about the type first."""
     kinds = (field.annotation, get_origin(field.annotation), *get_args(field.annotation))
     choices = next((kind for kind in kinds if isinstance(kind, type) and issubclass(kind, Enum)), None)

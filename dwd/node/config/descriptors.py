@@ -35,7 +35,7 @@ CONNECTIONS_MIN = 64
 """The number of connections that the listeners share, however low the descriptor limit is."""
 
 
-def fd_budget(settings: Settings, limit: int) -> FdBudget:
+def compute_fd_budget(settings: Settings, limit: int) -> FdBudget:
     """Divides `limit` file descriptors between the store and the listeners."""
     bounds = settings.limits
     chosen = {"s3": choose_s3_connections(settings), "admin": choose_admin_connections(settings)}

@@ -42,7 +42,7 @@ class FormerName:
         return Fault(path=self.found, message=message, hint=hint, rule="key", allowed=f"only {self.now}")
 
 
-def modernize_file(tree: dict[str, Any]) -> Iterator[FormerName]:
+def rename_deprecated_keys(tree: dict[str, Any]) -> Iterator[FormerName]:
     """Renames the deprecated sections and keys in `tree`, and yields each deprecated name found."""
     for renaming in OFFLINE.renamings:
         for former, now in renaming.names:
@@ -53,7 +53,7 @@ def modernize_file(tree: dict[str, Any]) -> Iterator[FormerName]:
                 holder.setdefault(new_name, holder.pop(name))
 
 
-def modernize_variables(env: dict[str, str], prefix: str) -> Iterator[FormerName]:
+def rename_deprecated_variables(env: dict[str, str], prefix: str) -> Iterator[FormerName]:
     """Renames deprecated variables that begin with `prefix` in `env`, and yields each of them."""
     for renaming in OFFLINE.renamings:
         for pair in renaming.names:

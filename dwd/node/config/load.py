@@ -20,10 +20,10 @@ from pydantic import BaseModel, ValidationError
 from dwd.base.errors import NotFound, StorageFailed
 from dwd.base.toml_text import parse_toml
 from dwd.base.user_files import read_text
-from dwd.node.config.accepted import broken_rule
+from dwd.node.config.accepted import find_violated_rule
 from dwd.node.config.client_limits import choose_worker_bytes
 from dwd.node.config.faults import Fault, build_config_error
-from dwd.node.config.former_names import FormerName, modernize_file, modernize_variables
+from dwd.node.config.former_names import FormerName, rename_deprecated_keys, rename_deprecated_variables
 from dwd.node.config.quickstart_variables import QUICKSTART_VARIABLES
 from dwd.node.config.settings import Settings, find_setting_conflicts
 from dwd.runtime.resources import can_fit_device_processes
@@ -61,7 +61,7 @@ def load_with_faults(path: Path | None, env: Mapping[str, str]) -> tuple[Setting
     """Loads the settings, and returns the faults instead of raising. Do not use the settings if there are any."""
     tree, faults = ({}, []) if path is None else _parse(path)
     variables = dict(env)
-    former = [*modernize_file(tree), *modernize_variables(variables, ENV_PREFIX)]
+    former = [*rename_deprecated_keys(tree), *rename_deprecated_variables(variables, ENV_PREFIX)]
     faults += [name.fault for name in former if not name.is_accepted]
     origins: dict[str, str] = {}
     faults += _apply_environment(tree, variables, origins)
@@ -201,7 +201,7 @@ def _build_value_fault(place: Place, detail: Mapping[str, Any]) -> Fault:
     field = sections_of(Settings)[section].model_fields.get(keys[0]) if keys else None
     if field is None:
         return _key_fault(path=path, message=message)
-    rule, allowed = broken_rule(field, detail["type"])
+    rule, allowed = find_violated_rule(field, detail["type"])
     hint = f"allowed: {allowed}" if rule == "range" else ""  # other messages say all of it
     return Fault(path=path, message=message, hint=hint, rule=rule, allowed=allowed)
 

@@ -141,7 +141,7 @@ def find_setting_conflicts(settings: Settings) -> Iterator[tuple[Fault, tuple[st
     yield from _check_s3(settings)
 
 
-def supervisor_clashes(settings: Settings) -> Iterator[Fault]:
+def find_supervisor_conflicts(settings: Settings) -> Iterator[Fault]:
     """Yields a fault for each listener on the supervisor's address. An unsupervised daemon may use that address."""
     grpc = settings.listen.grpc
     reserved = Address(host=grpc.host, port=grpc.port + SUPERVISOR_PORT_OFFSET)

@@ -31,7 +31,7 @@ class DataClaim:
         os.close(self._descriptor)
 
 
-def claim_data(files: Files, paths: Paths, *, cluster: ClusterId, node: NodeId) -> DataClaim:
+def lock_data_dir(files: Files, paths: Paths, *, cluster: ClusterId, node: NodeId) -> DataClaim:
     """Locks the data directory and checks its owner. Marks an empty one as this node's.
 
     Raises Conflict (a second daemon), VersionRefused (another's data, or data of a later series),

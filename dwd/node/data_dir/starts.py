@@ -68,7 +68,7 @@ class StartTokens:
         self._files.write_durably(directory / MARK, new.encode() + b"\n")
         self._save(directory, [new])
 
-    def forget(self, directory: Path) -> None:
+    def drop_tokens(self, directory: Path) -> None:
         """Drops the directory's tokens, so that its content counts as new."""
         with self._writing:
             if self._current.pop(str(directory), None) is not None:

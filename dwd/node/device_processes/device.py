@@ -25,7 +25,7 @@ from dwd.blocks.devices.device_facts import CLOSE_SECONDS, STATS_SECONDS, Device
 from dwd.node.device_processes.messages import STREAM_BYTES_MAX, NewStream, Pace, ProcessConfig, Report, Status
 from dwd.node.device_processes.server import DeviceServer
 from dwd.node.processes.calls import Handlers, IpcClient, answer_calls, log_defect
-from dwd.node.processes.child import ChildProcess, socket_pair, spawn
+from dwd.node.processes.child import ChildProcess, open_socket_pair, spawn
 from dwd.node.processes.methods import invoke
 from dwd.node.processes.supervisor import ProcessKind, WorkerProcess
 from dwd.runtime.observability import increments, metrics, recent_lines
@@ -69,8 +69,8 @@ class _Child(ChildProcess):
 
     async def heartbeat(self) -> None:
         report = await invoke(self.line, DeviceServer.heartbeat, self._device.setup.pace())
-        self.metrics.absorb(report.metrics)
-        recent_lines.absorb(report.log)
+        self.metrics.merge_increments(report.metrics)
+        recent_lines.add_child_lines(report.log)
         self.leaving = report.leaving
         self._device.record_status(self, report.status)
         self._device.setup.on_report(self._device, report)
@@ -167,7 +167,7 @@ class DeviceProcess:
         if status.poisoned:
             self._poisoned = status.reason
 
-    def require_response(self) -> None:
+    def require_responsive(self) -> None:
         """Raises Unavailable while no process responds."""
         _ = self._require_child()
 
@@ -218,7 +218,10 @@ class DeviceProcess:
         setup = self.setup
         async with AsyncExitStack() as stack:
             tasks = await stack.enter_async_context(Tasks("device process", log_defect))
-            (heartbeats, its_heartbeats), (calls, its_calls) = await socket_pair(stack), await socket_pair(stack)
+            (heartbeats, its_heartbeats), (calls, its_calls) = (
+                await open_socket_pair(stack),
+                await open_socket_pair(stack),
+            )
             pair = socket.socketpair(type=socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
             streams, its_streams = map(stack.enter_context, pair)
             config = replace(self._config, calls=its_calls.fileno(), streams=its_streams.fileno(), build=setup.build)

@@ -31,7 +31,7 @@ from dwd.node.device_processes.messages import NewStream, Pace, ProcessConfig, R
 from dwd.node.device_processes.server import DeviceServer, ShardServer
 from dwd.node.interpreter import options_of
 from dwd.node.processes.calls import log_defect
-from dwd.node.processes.methods import handlers_of
+from dwd.node.processes.methods import make_method_handlers
 from dwd.runtime.isolated_steps import IsolatedSteps
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress, Worker
@@ -58,7 +58,7 @@ class ProcessHost:
             limits=node_context.settings.gateway,
             clock=clock,
             tasks=self._tasks,
-            calls=handlers_of(self.shard_server),
+            calls=make_method_handlers(self.shard_server),
             pace=self._build_pace,
             on_report=self._handle_report,
             on_restart=self._notify_restart,
@@ -95,7 +95,7 @@ class ProcessHost:
     async def pass_bulk(self, device: DeviceId, bulk: BulkListener, context: Context) -> None:
         """Passes a bulk socket to the device's process. The daemon keeps a copy, to shut it down when the call ends."""
         process = process_of(self._processes, device)
-        process.require_response()  # a refusal after the ticket would look like a firewall
+        process.require_responsive()  # a refusal after the ticket would look like a firewall
         async with bulk.admit(context) as connection:
             gone = process.send_socket(
                 connection, NewStream(caller=certificate_of(context), credential=bulk.credential)

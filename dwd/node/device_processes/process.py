@@ -28,7 +28,7 @@ from dwd.node.device_processes.rebuild_service import RebuildService
 from dwd.node.device_processes.server import DeviceServer, ShardClient
 from dwd.node.interpreter import GC_THRESHOLDS, prepare_process
 from dwd.node.processes.calls import IpcCall, IpcClient, Verb, answer_calls, log_defect
-from dwd.node.processes.methods import handlers_of
+from dwd.node.processes.methods import make_method_handlers
 from dwd.runtime.allocator import TrimWorker
 from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.files import Buffer, Files
@@ -84,7 +84,7 @@ async def _serve(descriptor: int, ports_of: PortsOf) -> None:
             await host.close()
             return b""
 
-        await answer_calls(heartbeats, {**handlers_of(server), Verb.DRAIN: drain}, ports.clock, tasks)
+        await answer_calls(heartbeats, {**make_method_handlers(server), Verb.DRAIN: drain}, ports.clock, tasks)
 
 
 def _accept_stream(streams: socket.socket, handler: FragmentHandler, tasks: Tasks) -> None:

@@ -17,7 +17,7 @@ from dwd.base.ids import LayoutEpoch
 from dwd.blocks.devices.fragments import Fragments
 from dwd.node.device_processes.messages import ProcessConfig
 from dwd.node.device_processes.server import ShardServer
-from dwd.node.processes.build import build_on_disk
+from dwd.node.processes.build import compute_build_id
 from dwd.node.processes.calls import IpcClient
 from dwd.node.processes.methods import invoke
 from dwd.runtime.tasks import Tasks
@@ -87,7 +87,7 @@ class RebuildService:
 @cache
 def _import_session(build: str) -> type[RebuildSession] | None:
     """Imports `RebuildSession`. Returns None instead if the installed code has changed since this process started."""
-    if build != build_on_disk():
+    if build != compute_build_id():
         return None
     from dwd.node.device_processes.rebuild_session import RebuildSession  # noqa: PLC0415 - see the module's docstring
 

@@ -74,7 +74,7 @@ class DeviceServer:
         return Report(
             status=self._build_status(),
             metrics=metrics,
-            log=recent_lines.take(),
+            log=recent_lines.drain_new_lines(),
             findings=findings,
             has_new_purge=has_new_purge,
             leaving=self.leaving,

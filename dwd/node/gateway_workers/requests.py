@@ -85,7 +85,7 @@ class FinishedRequests:
         else:
             self._add_to_sum(request, is_followed=_may_show_ransomware(request, self._overwrites))
 
-    def take(self) -> bytes:
+    def pop_batch(self) -> bytes:
         """Removes and encodes the next batch. It uses `json`, which preserves strings with invalid UTF-8."""
         self._close_sums()
         rows, entries_left = [], max(0, self._entries - BATCH_MAX)

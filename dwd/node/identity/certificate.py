@@ -17,7 +17,7 @@ from dwd.base.clock import Clock
 from dwd.net.pki import identity as identities
 from dwd.net.pki.credentials import Credential
 from dwd.net.pki.identity import Identity
-from dwd.net.pki.renewal import Alarm, Life, alarm_of
+from dwd.net.pki.renewal import Alarm, Life, get_expiry_alarm
 from dwd.net.rpc.channels import CLOSE_GRACE_SECONDS
 from dwd.runtime.observability.metrics import Audience, gauge
 
@@ -83,7 +83,7 @@ class NodeCertificate:
     def check(self) -> str:
         """Returns an error for the health probe if the certificate has expired, or else an empty string."""
         life = identities.certificate_life(self.identity)
-        if alarm_of(life, self._clock.unix_ms()) is Alarm.EXPIRED:
+        if get_expiry_alarm(life, self._clock.unix_ms()) is Alarm.EXPIRED:
             return f"this node's certificate has expired: {self.failing or 'it is being renewed'}"
         return ""
 
@@ -95,7 +95,7 @@ class NodeCertificate:
         )
         self._apply_credential(identities.certificate_life(present))
 
-    async def trust(self, authorities: tuple[bytes, ...]) -> None:
+    async def set_trusted_cas(self, authorities: tuple[bytes, ...]) -> None:
         """Saves and applies the list of trusted CAs. Raises Corrupt or StorageFailed."""
         self.identity = await asyncio.to_thread(
             identities.set_trusted_authorities, self._directory, self.identity, authorities

@@ -18,7 +18,7 @@ from typing import Protocol, TypeVar
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, InvalidArgument, InvariantViolation, Unavailable
 from dwd.base.ids import NodeId, hex_id
-from dwd.cluster.keyring_rotation import note_rotation
+from dwd.cluster.keyring_rotation import record_keyring_rotation
 from dwd.meta.core.control.commands import RetireKeys, RewrapBoxes, RotateKeyring
 from dwd.meta.core.control.queries import GetTopology, ListBoxes, Topology
 from dwd.meta.core.control.rows import BoxChange, BoxKind, Liveness, SealedBox, SealedRing
@@ -103,7 +103,7 @@ class RotateKind:
         version = 1 + int(json.loads(job.plan.details)["from"])
         await self._wait_for_keyring(job, lambda: self._ring.versions == (version,))
         await self._rewrap_keys(job, version)
-        await note_rotation(job, self._clock)
+        await record_keyring_rotation(job, self._clock)
         job.conclude(
             f"all keys are wrapped with version {version}; older versions were removed from every node's keyring"
         )

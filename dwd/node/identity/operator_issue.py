@@ -33,7 +33,9 @@ class IssuedDirectory:
     admitted: OperatorGrant
 
 
-async def issue(settings: Settings, name: str, role: str, out: Path, *, clock: Clock) -> IssuedDirectory:
+async def issue_operator_certificate(
+    settings: Settings, name: str, role: str, out: Path, *, clock: Clock
+) -> IssuedDirectory:
     """Writes a dwctl context into `out`. An empty `role` keeps the operator's current one.
 
     Raises NotFound (no node here), Unavailable (the daemon is stopped or has no quorum), InvalidArgument, or

@@ -36,11 +36,11 @@ from dwd.net.pki.authority import Authority, decrypt_authority
 from dwd.net.pki.credentials import certificate_pem, generate_key_and_csr
 from dwd.net.pki.identity import Identity
 from dwd.net.pki.peers import load_certificate
-from dwd.net.pki.trust import authorities_of, authority_name
+from dwd.net.pki.trust import authority_name, parse_ca_bundle
 from dwd.node.config.check import EARLIEST, LATEST
 from dwd.node.config.settings import Settings
-from dwd.node.data_dir.paths import claim_data, paths_of
-from dwd.node.identity.recoveries import Recovery, record
+from dwd.node.data_dir.paths import lock_data_dir, paths_of
+from dwd.node.identity.recoveries import Recovery, record_recovery
 from dwd.node.membership.removal import removed_self_error, require_not_removed
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.files import Files
@@ -85,7 +85,7 @@ def recover_identity(
         raise NotFound(
             "recover.no_data", f"{paths.data} contains no data of this node", hint="mount its disk, or use another node"
         )
-    claim = claim_data(files, paths, cluster=identity.cluster_id, node=identity.node_id)
+    claim = lock_data_dir(files, paths, cluster=identity.cluster_id, node=identity.node_id)
     try:
         stopped = read_offline_control(paths, files, identity.cluster_id)
         _require_member(stopped.topology, identity, paths)
@@ -223,8 +223,8 @@ def _issue_certificate(
         serial=f"{certificate.serial_number:x}",
         clock_trusted=clock_is_right,
     )
-    record(files, paths, recovery)
-    present = [certificate_pem(ca) for ca in authorities_of(identity.credential.authority)]
+    record_recovery(files, paths, recovery)
+    present = [certificate_pem(ca) for ca in parse_ca_bundle(identity.credential.authority)]
     trusting = identities.set_trusted_authorities(paths.identity, identity, (*topology.authorities(), *present))
     renewed = identities.renew(paths.identity, trusting, certificate=signed, key=csr.key, clock=clock)
     return RecoveredIdentity(identity=renewed, recovery=recovery, checked=checked)

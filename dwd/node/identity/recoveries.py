@@ -40,7 +40,7 @@ class Recovery:
     """Whether the operator confirmed that the clock is right."""
 
 
-def recoveries(files: Files, paths: Paths) -> tuple[Recovery, ...]:
+def read_recoveries(files: Files, paths: Paths) -> tuple[Recovery, ...]:
     """Returns the recorded recoveries, oldest first. An unreadable file is logged and counts as empty."""
     if not files.exists(paths.recovered):
         return ()
@@ -53,15 +53,15 @@ def recoveries(files: Files, paths: Paths) -> tuple[Recovery, ...]:
         return ()
 
 
-def record(files: Files, paths: Paths, recovery: Recovery) -> None:
+def record_recovery(files: Files, paths: Paths, recovery: Recovery) -> None:
     """Appends a recovery to the record durably. Raises StorageFailed."""
-    recent = (*recoveries(files, paths), recovery)[-KEPT_MAX:]
+    recent = (*read_recoveries(files, paths), recovery)[-KEPT_MAX:]
     write_private(paths.recovered, json.dumps([asdict(entry) for entry in recent], indent=2).encode() + b"\n")
 
 
 def log_recoveries(files: Files, paths: Paths) -> None:
     """Logs a warning for each recorded recovery."""
-    for recovery in recoveries(files, paths):
+    for recovery in read_recoveries(files, paths):
         _log.warning("this node's certificate was recovered", **asdict(recovery))
 
 
@@ -90,4 +90,4 @@ def recovered_since(files: Files, paths: Paths, credential: Credential) -> datet
 
 def _find_recovery(files: Files, paths: Paths, credential: Credential) -> Recovery | None:
     serial = f"{load_certificate(credential.certificate).serial_number:x}"
-    return next((recovery for recovery in recoveries(files, paths) if recovery.serial == serial), None)
+    return next((recovery for recovery in read_recoveries(files, paths) if recovery.serial == serial), None)

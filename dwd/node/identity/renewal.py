@@ -17,7 +17,7 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, Unavailable
-from dwd.base.units import time_left
+from dwd.base.units import format_time_left
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import ClusterRow
 from dwd.net.keys.keyring import Keyring
@@ -25,8 +25,8 @@ from dwd.net.pki import identity as identities
 from dwd.net.pki.authority import decrypt_authority
 from dwd.net.pki.credentials import Credential, certificate_pem, generate_key_and_csr
 from dwd.net.pki.peers import load_certificate
-from dwd.net.pki.renewal import Alarm, alarm_of, get_validity_period, is_due
-from dwd.net.pki.trust import authorities_of, authority_name, bundle_of
+from dwd.net.pki.renewal import Alarm, get_expiry_alarm, get_validity_period, is_due
+from dwd.net.pki.trust import authority_name, build_ca_bundle, parse_ca_bundle
 from dwd.node.context import NodeContext
 from dwd.node.identity.certificate import NodeCertificate
 from dwd.node.identity.recoveries import recovered_since
@@ -128,13 +128,13 @@ class CertificateWorker:
         issuer = identities.issuer_name(self._own.identity)
         retained = [
             certificate_pem(ca)
-            for ca in authorities_of(present)
+            for ca in parse_ca_bundle(present)
             if (name := authority_name(ca)) not in named and (name == issuer or not self._is_fresh())
         ]
-        bundle = bundle_of((*wanted, *retained))
+        bundle = build_ca_bundle((*wanted, *retained))
         if bundle == present:
             return
-        await self._own.trust((*wanted, *retained))
+        await self._own.set_trusted_cas((*wanted, *retained))
         _log.info("trusted CAs updated", authorities=sorted(identities.get_ca_validity_periods(self._own.identity)))
 
     def _is_due(self, signer: bytes) -> bool:
@@ -159,7 +159,7 @@ class CertificateWorker:
         life = self._own.get_status().life
         if self._find_backdate() is not None:
             return not self._is_fresh() and life.seconds_left(self._clock.unix_ms()) > RECOVERED_SECONDS_MIN
-        calm = alarm_of(life, self._clock.unix_ms()) is Alarm.NONE
+        calm = get_expiry_alarm(life, self._clock.unix_ms()) is Alarm.NONE
         return calm and status.voters > 1 and status.offset_seconds is None
 
     async def _renew(self, cluster: ClusterRow) -> None:
@@ -199,17 +199,17 @@ class CertificateWorker:
         """Logs an error once for each alarm level that the approaching expiry reaches."""
         life = identities.certificate_life(self._own.identity)
         now = self._clock.unix_ms()
-        alarm = alarm_of(life, now)
+        alarm = get_expiry_alarm(life, now)
         if alarm > self._logged_alarm:
             _log.error(
                 "cannot renew this node's certificate",
-                left=time_left(life.seconds_left(now)),
+                left=format_time_left(life.seconds_left(now)),
                 reason=self._own.failing,
             )
         self._logged_alarm = alarm
 
 
-def certificate_worker(node_context: NodeContext, network: Network, metadata: Metadata) -> CertificateWorker:
+def build_certificate_worker(node_context: NodeContext, network: Network, metadata: Metadata) -> CertificateWorker:
     """Builds the worker that renews this node's certificate."""
     view = metadata.client.view
 

@@ -125,7 +125,7 @@ def read_manifest(files: Files, device: Path) -> Manifest | None:
     return from_json(Manifest, content[1:])
 
 
-def identify_key(key: NodeKeyPair) -> str:
+def key_fingerprint(key: NodeKeyPair) -> str:
     """Returns a fingerprint that distinguishes a wrong key from a corrupt copy."""
     return hashlib.sha256(b"dwd metadata copy\0" + key.public).hexdigest()[:16]
 

@@ -26,7 +26,7 @@ from dwd.blocks.devices.marker import lock_directory, read_marker
 from dwd.features.audit.recording.core.backlog import Batch
 from dwd.features.audit.recording.spool import Spool
 from dwd.meta.copy_status import LOSS_SECONDS_MAX
-from dwd.meta.store.databases import stored_groups
+from dwd.meta.store.databases import list_stored_groups
 from dwd.net.keys.node_encryption import NodeKeyPair, key_pair_of
 from dwd.net.pki import identity as identities
 from dwd.node.config.settings import Settings
@@ -34,7 +34,7 @@ from dwd.node.data_dir.ownership import become_owner, get_invoking_user
 from dwd.node.data_dir.paths import check_owner, paths_of
 from dwd.node.data_dir.starts import StartTokens
 from dwd.node.metadata_copy.disk_calls import CALL_SECONDS
-from dwd.node.metadata_copy.manifest import DIRECTORY, MANIFEST, Manifest, identify_key, sort_newest_first
+from dwd.node.metadata_copy.manifest import DIRECTORY, MANIFEST, Manifest, key_fingerprint, sort_newest_first
 from dwd.node.metadata_copy.node_files import decrypt_node_files
 from dwd.node.metadata_copy.rebuild import Rebuilder
 from dwd.node.metadata_copy.search import RESTORING, ask_devices, find_manifests, lacks_newer_nodes
@@ -73,7 +73,7 @@ def restore_metadata(
     """
     paths = paths_of(settings)
     needs_identity = not identities.exists(paths.identity)
-    needs_data = files.exists(paths.data / RESTORING) or not stored_groups(files, paths.groups)
+    needs_data = files.exists(paths.data / RESTORING) or not list_stored_groups(files, paths.groups)
     if not (needs_identity or needs_data):
         hint = "start the node; to replace corrupt metadata, first move everything but `devices` out of data_dir"
         raise Conflict("metadata_copy.not_lost", f"{paths.data} and {paths.identity} are both present", hint=hint)
@@ -104,7 +104,7 @@ def restore_metadata(
             for configured in settings.devices:  # the node replaces a device that was lost with data_dir
                 if configured.path.is_relative_to(paths.data):
                     files.make_directory(configured.path)
-            StartTokens(paths, files, rng).forget(paths.data)
+            StartTokens(paths, files, rng).drop_tokens(paths.data)
             files.rename(paths.data / RESTORING, paths.owner)
             files.sync_directory(paths.data)
     return Restored(device=device, manifest=manifest, identity=needs_identity, data=needs_data, warnings=(*warnings,))
@@ -126,7 +126,7 @@ def _select_copies(
     manifests: Mapping[Path, Manifest], faults: Sequence[str], key: NodeKeyPair, *, needs_data: bool
 ) -> dict[Path, Manifest]:
     """Returns this node's usable copies, the newest first."""
-    own = {device: manifest for device, manifest in manifests.items() if manifest.key_id == identify_key(key)}
+    own = {device: manifest for device, manifest in manifests.items() if manifest.key_id == key_fingerprint(key)}
     if manifests and not own:
         message = f"the key does not belong to the copy on {min(manifests)}"
         raise InvalidArgument("metadata_copy.key", message, hint=f"move any other identity aside, and {_KEY_HINT}")

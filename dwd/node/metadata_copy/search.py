@@ -11,7 +11,7 @@ from typing import TypeVar
 from dwd.base.errors import DwError, SafetyRefused
 from dwd.base.ids import GroupId, NodeId, Stamp, stamp_ms
 from dwd.meta.copy_status import LOSS_SECONDS_MAX
-from dwd.meta.store.databases import stored_groups
+from dwd.meta.store.databases import list_stored_groups
 from dwd.net.pki import identity as identities
 from dwd.node.config.settings import Settings
 from dwd.node.data_dir.paths import load_peers, paths_of
@@ -71,7 +71,7 @@ def require_nothing_to_restore(settings: Settings, files: Files) -> None:
         message = f"the restore of {paths.data} was interrupted"
         raise SafetyRefused("node.metadata_lost", message, hint="run `dwd restore-metadata` again")
     has_identity = identities.exists(paths.identity)
-    if has_identity and stored_groups(files, paths.groups):
+    if has_identity and list_stored_groups(files, paths.groups):
         return
     for device, manifest in _find_usable(settings, files, CALL_SECONDS).items():
         if not has_identity or (manifest.groups and not _belongs_to_peer(manifest, paths)):

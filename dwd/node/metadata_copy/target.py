@@ -60,7 +60,7 @@ class _Activity:
         return not self.is_running() and now >= self.retry_at
 
     def back_off(self, now: float) -> None:
-        self.pause_seconds = backoff.doubled(self.pause_seconds, RETRY_SECONDS_MIN, self.pause_seconds_max)
+        self.pause_seconds = backoff.double_pause(self.pause_seconds, RETRY_SECONDS_MIN, self.pause_seconds_max)
         self.retry_at = now + self.pause_seconds
 
     def reset(self) -> None:

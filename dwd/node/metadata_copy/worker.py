@@ -287,7 +287,7 @@ async def open_copy(
     context: NodeContext, storage: Storage, metadata: Metadata, router: FragmentRouter
 ) -> AsyncIterator[MetadataCopy]:
     """Opens a daemon's metadata copy worker, and makes fragment deletions wait until the copy has caught up."""
-    view, devices = metadata.client.view, storage.devices.open_devices
+    view, devices = metadata.client.view, storage.devices.list_open_devices
     async with MetadataCopy.open(context, metadata.host, storage.log, view, devices) as worker:
         router.before_delete = worker.wait_until_deletable
         yield worker

@@ -19,7 +19,15 @@ from dwd.base.json_form import to_json
 from dwd.base.units import DAY_SECONDS, MIB
 from dwd.node.context import ProcessContext
 from dwd.node.metadata_copy.directory import Append, Record, Send, Sweep
-from dwd.node.metadata_copy.manifest import GroupCopy, Manifest, Origin, Segment, Snapshot, identify_key, is_restorable
+from dwd.node.metadata_copy.manifest import (
+    GroupCopy,
+    Manifest,
+    Origin,
+    Segment,
+    Snapshot,
+    is_restorable,
+    key_fingerprint,
+)
 from dwd.node.metadata_copy.node_files import encrypt_node_files
 from dwd.node.metadata_copy.records import encrypt_record
 from dwd.node.metadata_copy.source import CopySource, Cut
@@ -54,7 +62,7 @@ class CopyWriter:
         self._context, self._source, self._send = context, source, send
         self._committed = {segment.number for segment in stored.segments} if stored else set[int]()
         self._numbers = count(max(self._committed, default=0) + 1)
-        self.stored = stored if stored and stored.key_id == identify_key(context.identity.sealing) else None
+        self.stored = stored if stored and stored.key_id == key_fingerprint(context.identity.sealing) else None
         self._groups = {copy.group: copy for copy in self.stored.groups} if self.stored else {}
         self._log = {segment.number: segment for segment in self.stored.log} if self.stored else {}
         source.copied.update(self._groups)
@@ -233,7 +241,7 @@ class CopyWriter:
         manifest = Manifest(
             cluster=identity.cluster_id,
             node=identity.node_id,
-            key_id=identify_key(identity.sealing),
+            key_id=key_fingerprint(identity.sealing),
             unix_ms=cut.unix_ms,
             control_position=cut.control_position,
             nodes=cut.nodes,

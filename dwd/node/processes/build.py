@@ -15,11 +15,11 @@ from dwd.runtime.processes import die_with_parent
 def bind_to_daemon(build: str) -> None:
     """Makes this process die with its daemon, and exits now if the daemon runs another build."""
     die_with_parent()
-    if build != build_on_disk():
+    if build != compute_build_id():
         sys.exit(Exit.CONFLICT)
 
 
-def build_on_disk() -> str:
+def compute_build_id() -> str:
     """Returns the version and a digest of the sources that a process would import now."""
     digest = hashlib.sha256()
     for path in sorted(Path(dwd.__file__).parent.rglob("*.py")):

@@ -66,7 +66,7 @@ class ChildProcess(ABC):
         )
 
 
-async def socket_pair(stack: AsyncExitStack) -> tuple[SocketCarrier, socket.socket]:
+async def open_socket_pair(stack: AsyncExitStack) -> tuple[SocketCarrier, socket.socket]:
     """Creates a socket pair, and returns the daemon's end and the child's end."""
     daemon_end, child_end = socket.socketpair()
     stack.callback(child_end.close)

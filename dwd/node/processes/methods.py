@@ -29,7 +29,7 @@ async def invoke(line: IpcClient, method: Callable[[Any, *Ts], Awaitable[R]], *a
     return result
 
 
-def handlers_of(target: object) -> Handlers:
+def make_method_handlers(target: object) -> Handlers:
     """Lets the other process invoke the methods of `target`."""
 
     async def handle(call: IpcCall) -> bytes:

@@ -113,7 +113,7 @@ class WorkerProcess:
             if self._stopping.is_set():
                 return
             lasted = self._clock.monotonic() - began >= BACKOFF_SECONDS_MAX
-            pause = backoff.doubled(0.0 if lasted else pause, BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX)
+            pause = backoff.double_pause(0.0 if lasted else pause, BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX)
             self.last_end, self.replaced = reason, self.replaced + 1
             if reason != _STOP_REQUESTED:
                 self.last_failure = (self._clock.monotonic(), f"{self._kind.name} {reason}")
@@ -207,7 +207,7 @@ class WorkerProcess:
             self._changed()
 
 
-def child_processes() -> ChildProcesses:
+def summarize_child_processes() -> ChildProcesses:
     failed_at, failure = max((worker.last_failure for worker in _supervised), default=(0.0, ""))
     children = [worker.status() for worker in _supervised]
     return ChildProcesses(

@@ -15,7 +15,7 @@ from dwd.api.rest.authentication import ControlTokens
 from dwd.api.rest.server import RestServer
 from dwd.base.ids import hex_id
 from dwd.features.context import FeatureContext
-from dwd.net.pki.trust import bundle_of
+from dwd.net.pki.trust import build_ca_bundle
 from dwd.node.config.settings import Settings
 from dwd.runtime import lazy
 from dwd.runtime.config.values import Address
@@ -37,7 +37,7 @@ def mount_console(rest: RestServer, settings: Settings, context: FeatureContext)
         if (tokens := settings.listen.tokens) is None:
             return None
         address = Address(host=settings.advertise.host, port=tokens.port) if tokens.is_wildcard else tokens
-        return str(address), bundle_of(meta.view.topology().authorities()).decode()
+        return str(address), build_ca_bundle(meta.view.topology().authorities()).decode()
 
     context.components[Links] = links, get_console_url
     public = urlsplit(settings.console.url).hostname or host

@@ -26,7 +26,7 @@ from dwd.node.built_in import BUILT_IN
 from dwd.node.config.fields import declare_settings
 from dwd.node.context import NodeContext
 from dwd.node.device_processes.host import ProcessHost
-from dwd.node.feature_context import feature_context
+from dwd.node.feature_context import build_feature_context
 from dwd.node.feature_host import start_features
 from dwd.node.features import FEATURES
 from dwd.node.gateway_workers.daemon.pool import WorkerPool
@@ -35,9 +35,9 @@ from dwd.node.identity.keyring import KeyringSync
 from dwd.node.metadata import Metadata
 from dwd.node.serving.console import mount_console
 from dwd.node.serving.gateway_options import gateway_options
-from dwd.node.serving.rest import rest_server
+from dwd.node.serving.rest import make_rest_server
 from dwd.node.serving.shutdown import GracefulShutdown
-from dwd.node.serving.token_listener import token_server
+from dwd.node.serving.token_listener import make_token_server
 from dwd.objects.credentials import ControlCredentials
 from dwd.objects.iam.key_use import KeyUseRecorder
 from dwd.runtime.config.values import Address
@@ -70,7 +70,7 @@ class Listeners:
         async with AsyncExitStack() as feature_stack, AsyncExitStack() as after_drain, AsyncExitStack() as stack:
             background.healing.pacing.lag = lag.seconds
             worker_pool = WorkerPool(node_context, metadata)
-            context = feature_context(background, worker_pool, lag, shutdown, feature_stack)
+            context = build_feature_context(background, worker_pool, lag, shutdown, feature_stack)
             for name, check in (start_checks or {}).items():
                 context.health.add_started(name, check)
             declare_settings()
@@ -87,13 +87,13 @@ class Listeners:
             )
             network.server.set_interceptor(interceptor)
             network.server.add(handlers.register)
-            rest = rest_server(background, context, admin_tls)
+            rest = make_rest_server(background, context, admin_tls)
             mount_console(rest, settings, context)
             _apply_admission(background.survival.door, rest, s3, worker_pool)
             await background.regions.listen()
             grpc_port = await network.server.start()
             if settings.listen.tokens is not None:
-                tokens = token_server(node_context, network.certificate, metadata, handlers, interceptor)
+                tokens = make_token_server(node_context, network.certificate, metadata, handlers, interceptor)
                 stack.push_async_callback(tokens.stop)
                 await tokens.start()
             admin_port = await rest.start()

@@ -12,7 +12,7 @@ from dwd.api.points import REST_ENDPOINTS
 from dwd.api.rest.authentication import Authenticator, ControlTokens
 from dwd.api.rest.exchange import Endpoint
 from dwd.api.rest.options import RestOptions
-from dwd.api.rest.probes import probes, region_probes
+from dwd.api.rest.probes import build_probe_endpoints, region_probes
 from dwd.api.rest.server import RestServer
 from dwd.api.s3.server import S3Server
 from dwd.base.validation.rates import Rate
@@ -27,7 +27,7 @@ from dwd.runtime import lazy
 from dwd.runtime.config.values import Address
 
 
-def rest_server(background: Background, context: FeatureContext, tls: ReloadingTls | None) -> RestServer:
+def make_rest_server(background: Background, context: FeatureContext, tls: ReloadingTls | None) -> RestServer:
     """Creates the REST API server without starting it."""
     node_context, health = background.node_context, context.health
     view = context.meta.view
@@ -35,11 +35,11 @@ def rest_server(background: Background, context: FeatureContext, tls: ReloadingT
     region = region_probes(
         health,
         lambda: None if view.topology_or_none() is None else view.federation(),
-        weight.percent,
+        weight.compute_percent,
         background.regions.why_diverted,
     )
     authenticator = Authenticator(ControlTokens(view, context.meta.freshness), node_context.clock)
-    health_endpoints = (*probes(health), *region)
+    health_endpoints = (*build_probe_endpoints(health), *region)
     return RestServer(
         health_endpoints,
         partial(_load_endpoints, context, health_endpoints),

@@ -28,11 +28,11 @@ class GracefulShutdown:
     async def begin(self, *, failed: bool) -> None:
         """Starts the shutdown, and returns when the listeners may close."""
         if failed:
-            self._listener_state.stop(Admission.CLOSED)
+            self._listener_state.set_stop_admission(Admission.CLOSED)
             self._metadata.begin_shutdown()
             self._drain_deadline = self._clock.monotonic() + FAILED_DRAIN_SECONDS
             return
-        self._listener_state.stop(Admission.CLOSING)
+        self._listener_state.set_stop_admission(Admission.CLOSING)
         _ = self._tasks.spawn(self._shut_down_on_quorum_loss(), name="quorum watch")
         _ = await asyncio.gather(self._metadata.host.drain_leaderships(), asyncio.sleep(self._times.notice_seconds))
         self._drain_deadline = self._clock.monotonic() + self._times.drain_seconds

@@ -52,7 +52,7 @@ class TokenAdmission:
             self._freshness.require()
 
 
-def token_server(
+def make_token_server(
     node_context: NodeContext,
     certificate: NodeCertificate,
     metadata: Metadata,

@@ -15,7 +15,7 @@ from dwd.base.ids import CONTROL_GROUP, ID_BITS, GroupId, ReplicaId
 from dwd.blocks.placement.settings import DEFAULT_PROFILE
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import AddNode, CreateAccessKey, CreateUser, InitialiseCluster, SetSetting
-from dwd.meta.core.control.operators import FOUNDER_SETTING, VERSION, founder_setting
+from dwd.meta.core.control.operators import FOUNDER_SETTING, VERSION, format_founder_setting
 from dwd.meta.core.control.presplit import initial_shards
 from dwd.meta.core.control.rows import Domain, NodeAddresses
 from dwd.meta.core.migrations.commands import BY_FOUNDING
@@ -102,7 +102,7 @@ async def propose_cluster(
     )
     # No version is raised before the first node is added, so the upgrade that needs this setting will find it.
     if bootstrap.operator_key:
-        founder = founder_setting(bootstrap.operator_key, bootstrap.operator_expires_unix_ms)
+        founder = format_founder_setting(bootstrap.operator_key, bootstrap.operator_expires_unix_ms)
         await _create_first_operator(meta, SetSetting(name=FOUNDER_SETTING, value=founder), deadline)
     await meta.control(
         AddNode(

@@ -85,7 +85,7 @@ class Preparation:
         )
 
     async def _claim_join_secret(self, join_secret: JoinSecret, cluster: str) -> None:
-        notices = await join_secret.claim(cluster)
+        notices = await join_secret.claim_for_cluster(cluster)
         if self.settings.node.name in notices.tokens:
             await join_secret.remove_token(self.settings.node.name)
 

@@ -20,7 +20,7 @@ from dwd.base.exits import Exit, exit_code
 from dwd.net.keys.access_keys import AccessKey
 from dwd.node.config.quickstart_variables import APPLY, KEY_ID
 from dwd.node.config.settings import Settings
-from dwd.node.identity.operator_issue import issue
+from dwd.node.identity.operator_issue import issue_operator_certificate
 from dwd.node.setup.desired_state import DesiredState
 from dwd.node.setup.initialise import FIRST_USER
 from dwd.node.setup.quickstart import publish_key, read_given_key_id, record_given_key_id
@@ -66,7 +66,7 @@ async def _apply_file(context: AdminContext, settings: Settings, file: Path, ope
     """
     await asyncio.to_thread(shutil.rmtree, operator_dir, ignore_errors=True)
     try:
-        await issue(settings, OPERATOR_NAME, "admin", operator_dir, clock=context.clock)
+        await issue_operator_certificate(settings, OPERATOR_NAME, "admin", operator_dir, clock=context.clock)
         status = await _run_dwctl("apply", "-f", str(file), "--context", str(operator_dir))
     finally:
         await asyncio.to_thread(shutil.rmtree, operator_dir, ignore_errors=True)
@@ -94,7 +94,7 @@ async def _set_key(context: AdminContext, folder: Path, key: AccessKey) -> None:
 
     A key's ID is recorded before the key is created, so no old key is ever missed.
     """
-    own_ids = {row.access_key for row in (await users.user_view(context, FIRST_USER)).keys}
+    own_ids = {row.access_key for row in (await users.read_user(context, FIRST_USER)).keys}
     is_current = False
     with suppress(NotFound):
         is_current = await users.has_secret(context, key.id, key.secret)

@@ -43,7 +43,7 @@ def default_folder(environment: Mapping[str, str]) -> Path:
     return Path(environment.get("XDG_DATA_HOME") or Path.home() / ".local" / "share") / "dwd"
 
 
-def prepare(
+def prepare_store(
     folder: Path,
     listen: Mapping[str, str],
     environment: Mapping[str, str],

@@ -18,9 +18,9 @@ from dwd.base.json_form import to_json
 from dwd.meta.store.delegating_machine import MachineProcess
 from dwd.meta.store.meter import Meter
 from dwd.node.interpreter import ProcessOptions
-from dwd.node.processes.build import build_on_disk
+from dwd.node.processes.build import compute_build_id
 from dwd.node.processes.calls import IpcClient, log_defect
-from dwd.node.processes.child import EXIT_SECONDS, ChildProcess, socket_pair, spawn
+from dwd.node.processes.child import EXIT_SECONDS, ChildProcess, open_socket_pair, spawn
 from dwd.node.processes.methods import invoke
 from dwd.node.processes.supervisor import ProcessKind, WorkerProcess
 from dwd.node.shard_processes.connection import Connection
@@ -101,7 +101,7 @@ class _Child(ChildProcess):
 
 
 class ShardProcesses:
-    """The pool of shard processes, which exist only inside `running`. Their writes are counted in `meter`."""
+    """The pool of shard processes, which exist only inside `run_processes`. Their writes are counted in `meter`."""
 
     def __init__(
         self,
@@ -133,9 +133,9 @@ class ShardProcesses:
             return child
 
     @asynccontextmanager
-    async def running(self) -> AsyncIterator[None]:
+    async def run_processes(self) -> AsyncIterator[None]:
         """Runs the processes for the duration of the block, without waiting for them to start."""
-        build = await asyncio.to_thread(build_on_disk)
+        build = await asyncio.to_thread(compute_build_id)
         async with Tasks("shard processes", log_defect) as tasks:
             for number in range(1, self._count + 1):
                 fields, start = {"shard_process": number}, partial(self._start, number, build)
@@ -164,7 +164,7 @@ class ShardProcesses:
     async def _start(self, number: int, build: str) -> AsyncIterator[_Child]:
         async with AsyncExitStack() as stack:
             tasks = await stack.enter_async_context(Tasks("shard process", log_defect))
-            heartbeats, child_socket = await socket_pair(stack)
+            heartbeats, child_socket = await open_socket_pair(stack)
             connections, inherited = list[Connection](), list[int]()
             with child_socket, ExitStack() as child_ends:
                 for _ in range(CONNECTIONS):

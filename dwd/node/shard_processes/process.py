@@ -25,7 +25,7 @@ from dwd.meta.store.meter import Meter
 from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
 from dwd.node.interpreter import GC_THRESHOLDS, ProcessOptions, prepare_process
 from dwd.node.processes.calls import IpcCall, Verb, answer_calls, log_defect
-from dwd.node.processes.methods import handlers_of
+from dwd.node.processes.methods import make_method_handlers
 from dwd.node.shard_processes.connection import Connection
 from dwd.runtime.allocator import TrimWorker
 from dwd.runtime.clock import SystemClock, SystemRng
@@ -95,7 +95,7 @@ async def _serve(server: MachineServer, config: ShardProcessConfig, heartbeats: 
     gc.set_threshold(*GC_THRESHOLDS)
     async with Tasks("shard process", log_defect) as tasks:
         WorkerRunner(tasks, clock, SystemRng()).add(TrimWorker())
-        await answer_calls(heartbeats, {**handlers_of(reporter), Verb.DRAIN: _drain}, clock, tasks)
+        await answer_calls(heartbeats, {**make_method_handlers(reporter), Verb.DRAIN: _drain}, clock, tasks)
 
 
 async def _drain(_: IpcCall) -> bytes:

@@ -21,7 +21,7 @@ from dwd.net.rpc.channels import Channels
 from dwd.node.config.settings import Settings
 from dwd.node.data_dir.data_marker import read_marker
 from dwd.node.data_dir.paths import paths_of
-from dwd.node.upgrade.examination import examiner_of
+from dwd.node.upgrade.examination import make_examiner
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles
 
@@ -60,7 +60,7 @@ async def activate(
         activation, target = link.read(), str(release_dir.slot(release).release)
         # A machine that is not a node yet has no data that a release could refuse.
         if not force and identities.exists(paths.identity) and (activation is None or activation.release != target):
-            await _require_runnable(examiner_of(config, release_dir, paths, clock).examine, release, report)
+            await _require_runnable(make_examiner(config, release_dir, paths, clock).examine, release, report)
         link.write(record_activation(activation, target, clock.unix_ms()))
         return False
     identity = identities.load(paths.identity, clock=clock)

@@ -12,11 +12,11 @@ from dwd.features.upgrade.slots.examiner import Examiner
 from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
 from dwd.node.config.faults import Fault
 from dwd.node.config.load import load_with_faults
-from dwd.node.config.settings import supervisor_clashes
+from dwd.node.config.settings import find_supervisor_conflicts
 from dwd.runtime.config.paths import Paths
 
 
-def examiner_of(config: Path | None, release_dir: ReleaseDirectory, paths: Paths, clock: Clock) -> Examiner:
+def make_examiner(config: Path | None, release_dir: ReleaseDirectory, paths: Paths, clock: Clock) -> Examiner:
     return Examiner(
         release_dir, config, marker=paths.owner, own_faults=partial(find_port_conflicts, config), clock=clock
     )
@@ -32,4 +32,4 @@ def find_port_conflicts(config: Path | None) -> list[Fault]:
         settings, _, _ = load_with_faults(config, os.environ)
     except DwError:
         return []
-    return list(supervisor_clashes(settings))
+    return list(find_supervisor_conflicts(settings))

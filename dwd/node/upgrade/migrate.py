@@ -16,8 +16,8 @@ from dwd.node.config.load import load_with_former_names
 from dwd.node.config.settings import Settings
 from dwd.node.data_dir.data_marker import DataMarker, read_marker
 from dwd.node.data_dir.ownership import become_owner, get_invoking_user
-from dwd.node.data_dir.paths import claim_data, paths_of
-from dwd.node.upgrade.offline import migrator_of, stores_of
+from dwd.node.data_dir.paths import lock_data_dir, paths_of
+from dwd.node.upgrade.offline import list_migratable_stores, make_migrator
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.os_files import OsFiles
 
@@ -46,7 +46,7 @@ def migrate_node(config: Path | None, env: Mapping[str, str], *, dry_run: bool) 
         )
     marker = read_marker(files, paths.owner)
     require_not_later(marker.version, f"the data in {paths.data}", series=marker.series)
-    migrator = migrator_of(settings, files, SystemClock(), by=get_invoking_user(env))
+    migrator = make_migrator(settings, files, SystemClock(), by=get_invoking_user(env))
     migrator.history.require_known(migrator.catalogue)
     notes = [
         str(name.fault) for name in former if name.found.isupper() or (name.version > marker.version and not dry_run)
@@ -56,13 +56,13 @@ def migrate_node(config: Path | None, env: Mapping[str, str], *, dry_run: bool) 
     become_owner(paths.identity)
     if dry_run:
         with open_image_directory(paths.images, patient=True) as images:
-            runs += migrator.dry_run(stores_of(settings), marker.version, images)
+            runs += migrator.dry_run(list_migratable_stores(settings), marker.version, images)
     else:
         migrator.record(runs)
         try:
             runs += _migrate_stores(settings, migrator, marker)
         except Conflict:
-            if any(migrator.catalogue.list_for_scope(store.scope) for store in stores_of(settings)):
+            if any(migrator.catalogue.list_for_scope(store.scope) for store in list_migratable_stores(settings)):
                 notes.append("the daemon is running, so its stores were skipped; it migrates them when it restarts")
     return Migrated(version=marker.version, runs=runs, notes=notes, applied=migrator.history.rows())
 
@@ -72,8 +72,10 @@ def _migrate_stores(settings: Settings, migrator: Migrator, marker: DataMarker) 
 
     The lock keeps daemons and other migrations out, and ends with this process.
     """
-    paths, stores = paths_of(settings), stores_of(settings)
-    claim = claim_data(migrator.files, paths, cluster=ClusterId(marker.cluster), node=NodeId(parse_hex_id(marker.node)))
+    paths, stores = paths_of(settings), list_migratable_stores(settings)
+    claim = lock_data_dir(
+        migrator.files, paths, cluster=ClusterId(marker.cluster), node=NodeId(parse_hex_id(marker.node))
+    )
     try:
         version = read_marker(migrator.files, paths.owner).version
         return [run for direction in Direction for run in migrator.migrate(stores, version, direction)]

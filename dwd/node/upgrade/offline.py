@@ -28,12 +28,12 @@ from dwd.runtime.files import Files
 _log = structlog.get_logger("dwd.node")
 
 
-def stores_of(settings: Settings) -> tuple[Store, ...]:
+def list_migratable_stores(settings: Settings) -> tuple[Store, ...]:
     indexes = (Store(scope=Scope.DEVICE_INDEX, path=device.path / INDEX) for device in settings.devices)
     return (*indexes, Store(scope=Scope.ARCHIVE, path=paths_of(settings).metric_history))
 
 
-def migrator_of(settings: Settings, files: Files, clock: Clock, *, by: str, vfs: str = "") -> Migrator:
+def make_migrator(settings: Settings, files: Files, clock: Clock, *, by: str, vfs: str = "") -> Migrator:
     history = MigrationHistory(files, paths_of(settings).migrations)
     return Migrator(catalogue=OFFLINE, history=history, files=files, vfs=vfs, clock=clock, by=by)
 
@@ -45,13 +45,13 @@ async def run_offline_migrations(node_context: NodeContext) -> AsyncIterator[Non
     Raises VersionRefused if the history has a migration that this binary does not know.
     """
     settings, files = node_context.settings, node_context.files
-    migrator = migrator_of(settings, files, node_context.clock, by="daemon", vfs=node_context.vfs)
+    migrator = make_migrator(settings, files, node_context.clock, by="daemon", vfs=node_context.vfs)
     migrator.history.require_known(migrator.catalogue)
 
     def migrate(direction: Direction) -> None:
         try:
             runs = migrator.migrate(
-                stores_of(settings), read_marker(files, node_context.paths.owner).version, direction
+                list_migratable_stores(settings), read_marker(files, node_context.paths.owner).version, direction
             )
         except DwError as error:
             _log.error("offline migrations failed", direction=direction, code=error.code, error=error.message)

@@ -57,7 +57,7 @@ class Listing:
         return "rollback target" if slot.release == rollback_target(self.activation) else "installed"
 
 
-def listing_of(settings: Settings, release_dir: ReleaseDirectory) -> Listing:
+def read_slot_listing(settings: Settings, release_dir: ReleaseDirectory) -> Listing:
     paths = paths_of(settings)
     return Listing(
         release_dir=release_dir, activation=ActiveLink(paths.slot, release_dir).read(), pid=lock_holder(paths.lock)

@@ -30,7 +30,7 @@ from dwd.node import standby
 from dwd.node.config.faults import build_config_error
 from dwd.node.config.settings import Settings
 from dwd.node.data_dir.paths import load_peers, paths_of
-from dwd.node.upgrade.examination import examiner_of, find_port_conflicts
+from dwd.node.upgrade.examination import find_port_conflicts, make_examiner
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.config.sections import LogFormat
 from dwd.runtime.config.values import PORT_MAX
@@ -78,7 +78,7 @@ async def supervise(
         )
         members = MembersOnly(lambda: {identity.node_id, *load_peers(OsFiles(), paths)})
         server = RpcServer(address, identity.credential, members, clock=clock, limits=LIMITS)
-        SupervisorServicer(supervisor, examiner_of(config, release_dir, paths, clock), clock).register(server)
+        SupervisorServicer(supervisor, make_examiner(config, release_dir, paths, clock), clock).register(server)
         await server.start()
         try:
             _log.info("supervising", supervisor=str(THIS), address=address, slots=str(release_dir.root))

@@ -19,12 +19,12 @@ from dwd.blocks.devices.device_index import INDEX
 from dwd.blocks.devices.marker import MARKER, read_marker
 from dwd.blocks.devices.volumes.fragment import decode_head
 from dwd.blocks.devices.volumes.index import FragmentIndex, IndexDamaged
-from dwd.blocks.devices.volumes.recovery import first_sequence, volume_name
+from dwd.blocks.devices.volumes.recovery import decode_first_sequence, volume_name
 from dwd.features.upgrade.offline.images import TOO_LARGE, Images, open_image_directory
 from dwd.meta.codec import decode_envelope
 from dwd.meta.core.versions import KNOWN
 from dwd.meta.store import database
-from dwd.meta.store.databases import folder_of, stored_groups
+from dwd.meta.store.databases import folder_of, list_stored_groups
 from dwd.meta.store.generations import DATABASE, Generations
 from dwd.meta.store.machine import SqliteMachine
 from dwd.net.keys.keyring import decrypt_keyring
@@ -33,7 +33,7 @@ from dwd.node.config.faults import Fault
 from dwd.node.config.settings import Settings
 from dwd.node.data_dir import data_marker
 from dwd.node.data_dir.paths import check_owner, paths_of
-from dwd.node.upgrade.offline import migrator_of, stores_of
+from dwd.node.upgrade.offline import list_migratable_stores, make_migrator
 from dwd.raft.core.types import EntryKind
 from dwd.raft.log.bounds import SEGMENT_BYTES
 from dwd.raft.log.startup import open_log
@@ -69,7 +69,7 @@ class Trial:
         self._files = files
         self._clock = clock
         self._rng = rng
-        self._migrator = migrator_of(settings, files, clock, by="trial")
+        self._migrator = make_migrator(settings, files, clock, by="trial")
         self._result = TrialResult()
 
     def run(self) -> TrialResult:
@@ -95,7 +95,7 @@ class Trial:
                     with self._record_faults(f"device[{number}].path", str(device.path)):
                         self._test_device(images, number, device.path, owner.cluster_id)
             with open_image_directory(paths.images) as images:
-                for run in self._migrator.dry_run(stores_of(self._settings), version, images):
+                for run in self._migrator.dry_run(list_migratable_stores(self._settings), version, images):
                     with self._record_faults(_DATA, str(run.migration)):
                         if run.error is not None:
                             raise run.error
@@ -104,7 +104,7 @@ class Trial:
     def _test_groups(self, images: Images, cluster: ClusterId) -> None:
         """Copies and replays each group. The log is copied last, so that it is at least as new as every database."""
         copied = list[GroupId]()
-        for group in sorted(stored_groups(self._files, self._paths.groups)):
+        for group in sorted(list_stored_groups(self._files, self._paths.groups)):
             with self._record_faults(_DATA, f"group {group}"):
                 copied += [group] if self._copy_group(images, cluster, group) else []
         logs: Mapping[GroupId, RecoveredLog] = {}
@@ -193,7 +193,7 @@ class Trial:
         """
         places = index.list_in_volume(segment, 0, FRAGMENTS_A_VOLUME)
         with suppress(StorageFailed), closing(self._files.open(path, writable=False)) as volume:
-            first_sequence(volume.read_at(0, HEADER_BYTES), journal=journal, segment=segment)
+            decode_first_sequence(volume.read_at(0, HEADER_BYTES), journal=journal, segment=segment)
             for _, place in places:
                 with suppress(Corrupt):
                     decode_head(volume.read_at(place.offset, place.head))

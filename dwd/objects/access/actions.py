@@ -149,7 +149,7 @@ class Action(Enum):
 _BY_LABEL = {action.label.lower(): action for action in Action}
 
 
-def is_of_other_service(text: str) -> bool:
+def is_other_service_action(text: str) -> bool:
     """Returns whether an action pattern belongs to another AWS service, such as KMS.
 
     S3 Control counts as another service, although its actions also start with `s3:`.

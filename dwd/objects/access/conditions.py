@@ -59,7 +59,7 @@ class Condition:
     def compute_digest(self) -> str:
         return hashlib.sha256(ascii((self.operator, self.given)).encode()).hexdigest()[:16]
 
-    def holds(self, context: Context) -> bool:
+    def is_satisfied(self, context: Context) -> bool:
         """Evaluates the condition. Raises PermissionDenied if it may depend on groups omitted from the session."""
         kept_for = self.key == GROUPS and context.values(f"jwt:{GROUPS_KEPT_FOR}")
         if kept_for and self.compute_digest() not in kept_for:

@@ -17,7 +17,7 @@ from functools import cache
 from dwd.base.errors import InvalidArgument
 from dwd.base.validation.fields import declare
 from dwd.base.work import Work, finish
-from dwd.objects.access.actions import Action, is_of_other_service, match_actions
+from dwd.objects.access.actions import Action, is_other_service_action, match_actions
 from dwd.objects.access.caller_names import add_role_ids
 from dwd.objects.access.conditions import Condition, read_condition
 from dwd.objects.access.error_lines import locate_error
@@ -212,7 +212,7 @@ def _read_action(text: str, bucket: str | None, *, denied: bool) -> frozenset[Ac
 
     Raises InvalidArgument if the statement denies another service's actions, because dwd would not enforce that denial.
     """
-    if bucket is not None or not is_of_other_service(text):
+    if bucket is not None or not is_other_service_action(text):
         return match_actions(text, on_cluster=bucket is None)
     if denied:
         hint = "remove it: dwd enforces a Deny only for S3 actions on buckets and objects"

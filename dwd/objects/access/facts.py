@@ -74,7 +74,7 @@ Source = Callable[[KeyInputs, str], str | tuple[str, ...]]
 """Returns the value or values of the named key. An empty result means that the request does not have it."""
 
 
-def context_of(
+def build_condition_context(
     facts: RequestFacts,
     principal: Principal,
     owner: str,

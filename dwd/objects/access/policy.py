@@ -43,7 +43,7 @@ class Statement:
         if not self.principals.matches(principal) or self.resources(resource, context) is self.other_resources:
             return False
         for condition in self.conditions:  # noqa: SIM110  (a generator each would take as long as all the rest)
-            if not condition.holds(context):
+            if not condition.is_satisfied(context):
                 return False
         return True
 

@@ -46,7 +46,11 @@ def _reduce_policy(policy: Policy, request: Request, *, exact: bool) -> Policy |
             condition for condition in statement.conditions if not condition.key.startswith(_OF_OBJECT)
         ]
         some, every = _match_prefix(statement, request, exact=exact)
-        if not statement.allows and some and all(condition.holds(request.context) for condition in non_tag_conditions):
+        if (
+            not statement.allows
+            and some
+            and all(condition.is_satisfied(request.context) for condition in non_tag_conditions)
+        ):
             return None
         if statement.allows and every and len(non_tag_conditions) == len(statement.conditions):
             certain.append(statement)

@@ -39,7 +39,7 @@ _PERMISSION_NAMES = {permission: name for name, permission in _PERMISSIONS.items
 _GROUP_NAMES = {group: name for name, group in _GROUPS.items()}
 
 
-def bucket_rules(bucket: str, owner: str, documents: Mapping[str, bytes]) -> Work[BucketRules]:
+def parse_bucket_rules(bucket: str, owner: str, documents: Mapping[str, bytes]) -> Work[BucketRules]:
     """Combines a bucket's documents into its access rules. Raises Corrupt."""
     policy = None
     if POLICY in documents:

@@ -36,7 +36,9 @@ def roles_for(need: Need) -> tuple[str, ...]:
     return tuple(sorted(role.name.lower() for role in ROLES[need]))
 
 
-def require(role: TokenRole, scopes: tuple[TokenScope, ...], need: Need, bucket: str, start: str = "") -> None:
+def require_token_access(
+    role: TokenRole, scopes: tuple[TokenScope, ...], need: Need, bucket: str, start: str = ""
+) -> None:
     """Raises PermissionDenied unless the token has this access to the keys in `bucket` under the prefix `start`."""
     if role not in ROLES[need]:
         raise PermissionDenied(

@@ -16,7 +16,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.queries import GetJob
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob
-from dwd.meta.usage import usage
+from dwd.meta.usage import iter_bucket_usage
 from dwd.meta.view import ControlView
 from dwd.objects.bulk_delete.core.progress import Progress
 from dwd.objects.bulk_delete.core.spec import DELETE, EMPTY, read_spec
@@ -38,7 +38,9 @@ async def _no_regions(_bucket: str, _until: int) -> Sequence[str]:
     return ()
 
 
-def emptying_kinds(meta: MetaClient, clock: Clock, senders: PendingSenders = _no_regions) -> tuple[JobKind, ...]:
+def build_bulk_delete_kinds(
+    meta: MetaClient, clock: Clock, senders: PendingSenders = _no_regions
+) -> tuple[JobKind, ...]:
     return EmptyingKind(EMPTY, meta, clock, senders), EmptyingKind(DELETE, meta, clock, senders)
 
 
@@ -114,7 +116,7 @@ class EmptyingKind:
         sample = await listing.estimate_size(bucket)
         if sample.whole or listing.spec.prefix:
             return sample
-        usages = [row async for row in usage(self._meta, [bucket.name], deadline=listing.soon())]
+        usages = [row async for row in iter_bucket_usage(self._meta, [bucket.name], deadline=listing.soon())]
         count, size = sum(row.objects for row in usages), sum(row.bytes for row in usages)
         return SizeEstimate(count=count, size=size, locked=sample.locked, whole=True)
 
@@ -124,7 +126,7 @@ def require_bulk_deletable(view: ControlView, bucket: BucketRow) -> None:
     federation = view.federation()
     if federation is None:
         return
-    if not (settings := view.replication(bucket.name)).holds_all(federation.own):
+    if not (settings := view.replication(bucket.name)).is_full_replica(federation.own):
         raise wrong_region_error(federation, settings, bucket.name)
     if view.strong_config(bucket.name):
         raise SafetyRefused(

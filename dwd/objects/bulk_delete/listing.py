@@ -90,7 +90,7 @@ class Listing:
         )
         return Page(rows=rows, more=listed.truncated, key=listed.next_key, version=listed.next_version)
 
-    async def uploads(self, key: str, upload: str) -> UploadsAnswer:
+    async def list_uploads(self, key: str, upload: str) -> UploadsAnswer:
         query = ListUploads(
             bucket=self.spec.bucket, prefix=self.spec.prefix, after_key=key, after_upload=upload, limit=PAGE
         )

@@ -18,7 +18,7 @@ from dwd.base.ids import JobId, Stamp, job_name
 from dwd.base.json_form import from_json, to_json
 from dwd.base.versions import CURRENT, Versioning
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.core.shard.batches import batches
+from dwd.meta.core.shard.batches import split_into_batches
 from dwd.meta.core.shard.commands import AbortUpload, DeleteVersions, HoldFence, NamedVersion
 from dwd.meta.core.shard.rows import ObjectRow, UploadRow
 from dwd.meta.jobs.kinds import RunningJob
@@ -35,7 +35,7 @@ ABORTS_AT_ONCE = 16
 LOOK_SECONDS = 1.0
 
 
-async def time_of_shards(job: RunningJob, listing: Listing) -> Stamp:
+async def read_latest_shard_time(job: RunningJob, listing: Listing) -> Stamp:
     """Returns the latest current time among the bucket's shards.
 
     Versions get their timestamps from the shards, whose time may differ from this node's clock.
@@ -109,7 +109,7 @@ class Walk:
             await self._job.wait(self._pacer.pause_after(self._clock.monotonic() - began))
 
     async def _begin(self) -> Progress:
-        until = await time_of_shards(self._job, self._listing)
+        until = await read_latest_shard_time(self._job, self._listing)
         progress = Progress(until=until, phase=Phase.UPLOADS if self._job.plan.total else Phase.COUNT)
         await self._job.report(cursor=to_json(progress), flush=True)
         return progress
@@ -129,7 +129,7 @@ class Walk:
             with suppress(NotFound):
                 await self._job.shard(self._meta.view.group_of(row.bucket, row.key), command)
 
-        page = await self._listing.uploads(progress.key, progress.upload)
+        page = await self._listing.list_uploads(progress.key, progress.upload)
         due = (row for row in page.uploads if row.initiated <= progress.until and self._chosen(row))
         await for_each_concurrent(due, abort, at_once=ABORTS_AT_ONCE)
         if not page.truncated:
@@ -165,7 +165,7 @@ class Walk:
         ):  # shards know nothing of classes
             due = [row for row in due if not row.lock.protects(self._clock.unix_ms())]
         for group, rows in groupby(due, lambda row: self._meta.view.group_of(row.bucket, row.key)):
-            for batch in batches(rows, lambda row: row.size):
+            for batch in split_into_batches(rows, lambda row: row.size):
                 versions = tuple(
                     NamedVersion(key=row.key, version=row.version if marking is Versioning.OFF else CURRENT)
                     for row in batch

@@ -8,7 +8,13 @@ not the owner. The completed object keeps that field but does not use it.
 from __future__ import annotations
 
 from dwd.base.errors import InvalidArgument
-from dwd.base.header_format import FORMAT_WITH_MORE, HeaderParts, damaged_headers, join_headers, split_headers
+from dwd.base.header_format import (
+    FORMAT_WITH_MORE,
+    HeaderParts,
+    damaged_headers_error,
+    decode_header_parts,
+    encode_header_parts,
+)
 from dwd.base.versions import Lock, LockMode, Origin
 from dwd.objects.encryption import KmsOptions
 from dwd.objects.values import ObjectHeaders
@@ -32,7 +38,7 @@ def encode_headers(headers: ObjectHeaders, *, initiator: str = "") -> bytes:
             limit=USER_METADATA_BYTES_MAX,
         )
     more = _collect_extended_fields(headers, initiator)
-    encoded = join_headers(HeaderParts(headers.content_type, dict(headers.system), dict(headers.user), more))
+    encoded = encode_header_parts(HeaderParts(headers.content_type, dict(headers.system), dict(headers.user), more))
     if len(encoded) > HEADERS_BYTES_MAX:
         raise InvalidArgument("objects.metadata_too_large", f"object headers are larger than {HEADERS_BYTES_MAX} bytes")
     return encoded
@@ -42,7 +48,7 @@ def decode_headers(encoded: bytes) -> ObjectHeaders:
     """Decodes stored headers. Raises Corrupt, or VersionRefused for a newer format."""
     if not encoded:
         return DEFAULT
-    content_type, system, user, more = split_headers(encoded)
+    content_type, system, user, more = decode_header_parts(encoded)
     if not more:
         return ObjectHeaders(content_type=content_type, system=system, user=user)
     try:
@@ -62,12 +68,12 @@ def decode_headers(encoded: bytes) -> ObjectHeaders:
             origin=Origin(version=version, stamp=stamp, etag=etag) if version else None,
         )
     except (ValueError, TypeError) as error:
-        raise damaged_headers() from error
+        raise damaged_headers_error() from error
 
 
 def initiator_of(encoded: bytes) -> str:
     """Returns the user who started an upload, or "" if its owner did. Raises as `decode_headers` does."""
-    return str(split_headers(encoded).more.get("initiator", "")) if encoded[:1] == FORMAT_WITH_MORE else ""
+    return str(decode_header_parts(encoded).more.get("initiator", "")) if encoded[:1] == FORMAT_WITH_MORE else ""
 
 
 def decode_if_extended(encoded: bytes) -> ObjectHeaders:

@@ -132,7 +132,7 @@ def all_actions(
                     yield Due(kind=Kind.MOVE, at_ms=at_ms, rule=rule.id, storage_class=move.storage_class)
 
 
-def expiry(rules: Rules, version: VersionFacts) -> Due | None:
+def find_expiration(rules: Rules, version: VersionFacts) -> Due | None:
     """Returns when and by which rule the latest version expires, as reported to clients."""
     expirations = [action for action in all_actions(rules, version, keeps_versions=False) if action.kind is Kind.DELETE]
     return min(expirations, key=lambda action: action.at_ms, default=None)

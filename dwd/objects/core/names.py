@@ -11,7 +11,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.limits import KEY_BYTES_MAX
 from dwd.base.validation.fields import Refusal, TextField, declare
 from dwd.base.validation.paths import STAYS_BELOW
-from dwd.base.validation.rules import NO_NUL, UTF8, Rule, length, pattern_rule, utf8_bytes
+from dwd.base.validation.rules import NO_NUL, UTF8, Rule, byte_length_rule, length_rule, pattern_rule
 from dwd.base.versions import CURRENT, DISPLACED, LATEST, NULL_VERSION
 
 _ADDRESS = re.compile(r"[0-9]{1,3}(?:\.[0-9]{1,3}){3}")
@@ -19,7 +19,7 @@ _RESERVED_STARTS = ("xn--", "sthree-", "amzn-s3-demo-")
 _RESERVED_ENDS = ("-s3alias", "--ol-s3", ".mrap", "--x-s3", "--table-s3")
 
 _BUCKET_RULES = (
-    length(3, 63),
+    length_rule(3, 63),
     pattern_rule("a-z, 0-9, '-' and '.', starting and ending with a letter or digit", r"[a-z0-9][a-z0-9.-]*[a-z0-9]"),
     Rule(name="form", allowed="no consecutive dots", holds=lambda name: ".." not in name),
     Rule(name="form", allowed="no IP address", holds=lambda name: _ADDRESS.fullmatch(name) is None),
@@ -52,7 +52,7 @@ NEW_BUCKET_NAME = declare(
     )
 )
 """The stricter rules for new buckets. Buckets from earlier releases that break them remain usable."""
-_RULES = (UTF8, utf8_bytes(KEY_BYTES_MAX), NO_NUL)
+_RULES = (UTF8, byte_length_rule(KEY_BYTES_MAX), NO_NUL)
 _REFUSAL = Refusal(code="objects.invalid_key")
 _REFUSALS = {
     "length": Refusal(code="objects.key_too_long", message="Your key is too long."),

@@ -91,7 +91,7 @@ class SessionIssuer:
         except InvalidArgument as error:
             if error.code != "sts.too_large" or self._meta.version(CONTROL_GROUP) < session_groups.VERSION:
                 raise
-        return await self._issue(await self._groups.reduce(session))
+        return await self._issue(await self._groups.reduce_groups(session))
 
     async def _load_role(self, request: SessionRequest) -> tuple[str, Attributes]:
         if not (name := parse_role_name(request.role_arn)):

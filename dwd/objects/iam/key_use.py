@@ -27,7 +27,7 @@ class Uses:
     unix_ms: dict[str, int]
 
 
-async def last_uses(meta: MetaClient, clock: Clock) -> dict[str, int]:
+async def read_last_uses(meta: MetaClient, clock: Clock) -> dict[str, int]:
     """Reads when each access key was last used, in Unix milliseconds by key id."""
     records = Records(KIND, Uses, meta=meta, clock=clock)
     return {key: used_ms async for record in records.each() for key, used_ms in record.value.unix_ms.items()}

@@ -1,7 +1,7 @@
 """Chooses which groups a session keeps when its token is too small for all of them.
 
 Invariant: each condition on `jwt:groups` gives the same result for the kept groups as for the full list. The session
-lists the conditions for which this was verified. Any other such condition denies the request (`Condition.holds`).
+lists the conditions for which this was verified. Any other such condition denies the request (`Condition.is_satisfied`).
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class GroupSelector:
         self._conditions: dict[str, Condition] = {}
         self._reading = asyncio.Lock()
 
-    async def reduce(self, session: Session) -> Session:
+    async def reduce_groups(self, session: Session) -> Session:
         """Returns the session with fewer groups.
 
         For each policy condition, it keeps one group that matches and one that does not.

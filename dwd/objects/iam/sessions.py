@@ -117,11 +117,11 @@ def unseal(token: str, access_key: str, secret: str) -> Session:
     try:
         packed = _derive_cipher(secret, raw[:_HEAD_BYTES], access_key).decrypt(_NONCE, raw[_HEAD_BYTES:], None)
     except InvalidTag:
-        raise invalid_token() from None
+        raise invalid_token_error() from None
     return from_json(Session, zlib.decompressobj().decompress(packed, _PLAIN_BYTES_MAX))
 
 
-def invalid_token() -> Unauthenticated:
+def invalid_token_error() -> Unauthenticated:
     return Unauthenticated("s3.invalid_token", "The provided token is malformed or otherwise invalid.")
 
 
@@ -129,9 +129,9 @@ def _decode_token(token: str) -> bytes:
     try:
         raw = base64.b64decode(token, altchars=b"-_", validate=True) if len(token) <= TOKEN_CHARACTERS_MAX else b""
     except ValueError:
-        raise invalid_token() from None
+        raise invalid_token_error() from None
     if len(raw) <= _HEAD_BYTES or not raw.startswith((_FORMAT, _REDUCED_FORMAT)):
-        raise invalid_token()
+        raise invalid_token_error()
     return raw
 
 

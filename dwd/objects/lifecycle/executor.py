@@ -14,7 +14,7 @@ from dwd.base.limits import CALL_SECONDS
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard.batches import batches
+from dwd.meta.core.shard.batches import split_into_batches
 from dwd.meta.core.shard.commands import MOVED_MAX, AbortUpload, Expired, ExpireVersions, Moved, MoveVersions
 from dwd.objects.core.headers import decode_headers, encode_headers
 from dwd.objects.core.lifecycle_actions import Kind
@@ -65,7 +65,7 @@ class ActionExecutor:
     async def _expire(self, due: Sequence[DueVersion]) -> None:
         now = self.clock.unix_ms()  # a shard knows the lock of a version, but not its data class's retention
         unlocked = (action for action in due if not (action.version.newer and action.version.object.lock.protects(now)))
-        for batch in batches(unlocked, lambda action: action.version.object.size):
+        for batch in split_into_batches(unlocked, lambda action: action.version.object.size):
             command = ExpireVersions(
                 bucket=self.bucket.name,
                 bucket_epoch=self.bucket.epoch,

@@ -157,7 +157,7 @@ class LifecycleWorker:
             return True
         try:
             require_caught_up(view, federation)
-            return view.replication(bucket).holds_all(federation.own)
+            return view.replication(bucket).is_full_replica(federation.own)
         except (Unavailable, VersionRefused):  # the sender reports the bucket; other buckets continue
             return False
 

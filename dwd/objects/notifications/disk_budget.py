@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, NodeId, hex_id
-from dwd.base.limits import reserve_of
+from dwd.base.limits import disk_reserve_bytes
 from dwd.base.notifications import OUTBOX_VERSION
 from dwd.base.units import MIB
 from dwd.meta.client import MetaClient
@@ -73,7 +73,7 @@ class DiskBudget:
 
     async def _measure_space(self, outbox_bytes: int) -> OutboxSpace | None:
         free, total = await asyncio.to_thread(self._disk)
-        spare = max(0, free - RESERVES * reserve_of(total)) // DISK_BYTES_PER_BYTE
+        spare = max(0, free - RESERVES * disk_reserve_bytes(total)) // DISK_BYTES_PER_BYTE
         shards = tuple(filter(self._meta.position, self._meta.shards()))
         if not total or spare >= outbox_bytes * len(shards):
             return None

@@ -100,7 +100,7 @@ class FeedSender:
         self.finished.add(group)
         return False
 
-    async def forget(self, led: Collection[GroupId]) -> None:
+    async def delete_cursors(self, led: Collection[GroupId]) -> None:
         """Deletes the feed cursors of a webhook that no rule uses.
 
         If the webhook is configured again, it receives only later events.

@@ -88,7 +88,7 @@ class OutboxWorker:
             await self._room.report(bound if self._meta.view.buckets_with(KIND) else 0)
         except DwError as error:
             errors.append(error)
-        outboxes = await self._outboxes.queues()
+        outboxes = await self._outboxes.read_all_queues()
         self.backlog = sum(queue.events for queues in outboxes.values() for queue in queues)
         bounds = self._compute_limits({group: _sum_bytes(queues) for group, queues in outboxes.items()}, bound)
         self.fullness = max((_sum_bytes(queues) / bounds[group] for group, queues in outboxes.items()), default=0.0)
@@ -121,7 +121,7 @@ class OutboxWorker:
         Only the longest queue loses events, which spares healthy webhooks.
         """
         await self._meta.freshness.ensure()  # the bound may have been raised
-        queues = await self._outboxes.queues_of(group)
+        queues = await self._outboxes.read_shard_queues(group)
         bound = OUTBOX_BYTES_MAX.of(self._meta.view.topology())
         excess = _sum_bytes(queues) - min(bound, self._caps.get(group, bound))
         if excess <= 0:

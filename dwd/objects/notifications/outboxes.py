@@ -27,7 +27,7 @@ class Outboxes:
         self._meta, self._clock = meta, clock
         self._queue_cache: dict[GroupId, tuple[LogIndex, Sequence[EventQueue]]] = {}
 
-    async def queues(self) -> Mapping[GroupId, Sequence[EventQueue]]:
+    async def read_all_queues(self) -> Mapping[GroupId, Sequence[EventQueue]]:
         """Returns the queues of each locally led shard with an outbox.
 
         A shard that does not respond keeps its cached value, and the others are still read.
@@ -38,12 +38,12 @@ class Outboxes:
         for group in led:
             if self._queue_cache[group][0] != (position := meta.position(group)):
                 try:
-                    self._queue_cache[group] = (position, await self.queues_of(group))
+                    self._queue_cache[group] = (position, await self.read_shard_queues(group))
                 except DwError as error:
                     _log.info("cannot read outbox", group=group, error=error.message)
         return {group: queues for group, (_, queues) in self._queue_cache.items()}
 
-    async def queues_of(self, group: GroupId) -> list[EventQueue]:
+    async def read_shard_queues(self, group: GroupId) -> list[EventQueue]:
         """Reads the queues of one shard, without the cache."""
         queues, query = list[EventQueue](), ListQueues()
         while True:

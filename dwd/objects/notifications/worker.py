@@ -78,7 +78,7 @@ class NotifyWorker:
         names = self._meta.view.buckets_with(KIND)
         if names is not self._rules[0]:
             self._rules = (names, await run_in_steps(self._read_bucket_rules(names)))
-        outboxes, self._queues = await self._outboxes.queues(), {}
+        outboxes, self._queues = await self._outboxes.read_all_queues(), {}
         for group, queues in outboxes.items():
             for queue in queues:
                 self._queues.setdefault(queue.webhook, []).append((group, queue.bucket))
@@ -119,7 +119,7 @@ class NotifyWorker:
             self._get_or_create_sender(name),
         )
         if not rules and not queues:
-            await sender.feed.forget(led)
+            await sender.feed.delete_cursors(led)
             del self._senders[name], self._webhooks[name]
             return False
         webhook = None

@@ -81,7 +81,7 @@ class HttpBucket:
         view.executor = self.executor.with_version(version)
         return view
 
-    async def features(self, folder: str) -> Features:
+    async def detect_features(self, folder: str) -> Features:
         """Returns the server's optional features. If they are unknown, probes them by writing under `folder`."""
         if self._store is None:
             return ASSUMED - self._refused
@@ -100,13 +100,13 @@ class HttpBucket:
             answer = await self.executor.ask(Request(method="GET", query=(*query, *position)))
             listing = await run_in_steps(answers.read_listing(answer.document))
             if not all(entry.key.startswith(prefix) for entry in listing.objects):
-                raise answers.malformed_response("a listing contains keys that were not requested")
+                raise answers.malformed_response_error("a listing contains keys that were not requested")
             keys.advance(listing.last or None)
             yield listing.objects
             if not listing.truncated:
                 return
             if not (listing.token or listing.last):
-                raise answers.malformed_response("a truncated listing has no continuation marker")
+                raise answers.malformed_response_error("a truncated listing has no continuation marker")
             position = [("continuation-token", listing.token)] if listing.token else [("start-after", listing.last)]
             positions.advance(position)
 
@@ -115,14 +115,14 @@ class HttpBucket:
         position: tuple[tuple[str, str], ...] = ()
         guard = LoopGuard()
         while True:
-            versions, position = await self.versions(prefix, position)
+            versions, position = await self.list_versions_page(prefix, position)
             guard.advance(versions[-1] if versions else None)
             for version in versions:
                 yield version.key
             if not position:
                 return
 
-    async def versions(
+    async def list_versions_page(
         self, prefix: str, position: tuple[tuple[str, str], ...], limit: int = 1_000
     ) -> tuple[list[answers.ListedVersion], tuple[tuple[str, str], ...]]:
         """Returns a page of versions and the position of the next, which is empty at the end."""
@@ -130,7 +130,7 @@ class HttpBucket:
         answer = await self.executor.ask(Request(method="GET", query=query))
         versions, next_position = await run_in_steps(answers.read_versions(answer.document))
         if next_position and next_position == position:
-            raise answers.malformed_response("a truncated listing has no continuation marker")
+            raise answers.malformed_response_error("a truncated listing has no continuation marker")
         return versions, next_position
 
     async def find(self, key: str) -> RemoteObject | None:
@@ -192,7 +192,7 @@ class HttpBucket:
         answer = await self.executor.ask(build_xml_request("POST", "", "delete", answers.encode_deletion(objects)))
         undeleted = await run_in_steps(answers.read_deletion(answer.document))
         if not {entry.key for entry in undeleted} <= {entry.key for entry in objects}:
-            raise answers.malformed_response("an error refers to an object that was not in the delete request")
+            raise answers.malformed_response_error("an error refers to an object that was not in the delete request")
         return undeleted
 
     async def begin_upload(self, key: str, *, headers: ObjectHeaders = NO_HEADERS) -> str:
@@ -214,7 +214,7 @@ class HttpBucket:
             answer = await self.executor.ask(Request(method="GET", key=key, query=query))
             page, next_marker = await run_in_steps(answers.read_parts(answer.document))
             if not all(after < part.number <= PARTS_MAX for part in page):
-                raise answers.malformed_response("a listing contains parts that were not requested")
+                raise answers.malformed_response_error("a listing contains parts that were not requested")
             parts += page
             after, more = next_marker, next_marker > 0
         return tuple(parts)
@@ -244,7 +244,7 @@ class HttpBucket:
             return etag
         current = await self.find(key)  # Ceph 16 leaves the ETag empty
         if current is None or current.etag != composite_etag([part.etag for part in parts]):
-            raise answers.malformed_response("a completed upload has no ETag, and its object does not exist")
+            raise answers.malformed_response_error("a completed upload has no ETag, and its object does not exist")
         return current.etag
 
     async def ensure_tags(self, key: str, tags: Mapping[str, str], *, etag: str) -> None:
@@ -334,7 +334,7 @@ class HttpBucket:
         """
         if not self._probe_refused:
             try:
-                return await self.features(key[: key.rfind("/", 0, _FOLDER_CHARACTERS_MAX) + 1])
+                return await self.detect_features(key[: key.rfind("/", 0, _FOLDER_CHARACTERS_MAX) + 1])
             except DwError as error:
                 if error.code != "remote.denied":
                     raise

@@ -19,7 +19,7 @@ from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_number
 from dwd.base.units import MIB
 from dwd.objects.s3client.core.address import ServerAddress
-from dwd.objects.s3client.core.answers import malformed_response
+from dwd.objects.s3client.core.answers import malformed_response_error
 from dwd.objects.s3client.core.refusals import DOCUMENT_BYTES_MAX, Refusal, find_embedded_error, parse_error_response
 from dwd.objects.s3client.core.requests import Keys, Request, Signer
 from dwd.objects.s3client.core.retry_policy import TRIES_MAX, pause_seconds, should_retry
@@ -29,7 +29,7 @@ from dwd.objects.s3client.server import SILENCE_SECONDS_MAX, Server, lowercase_h
 from dwd.runtime.files import Buffer
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
-from dwd.runtime.silence import note_progress
+from dwd.runtime.silence import record_progress
 
 ANSWER_BYTES_MAX = 16 * MIB
 """The response size limit. A page of 1,000 keys of 1,024 bytes takes 3 MiB when every byte is encoded."""
@@ -163,7 +163,7 @@ class RequestExecutor:
         """Reads a response. Raises an error that is embedded in a 200 response."""
         document = await _body(response, ANSWER_BYTES_MAX, phases * self._server.phase_seconds)
         if len(document) > ANSWER_BYTES_MAX:
-            raise malformed_response(f"it is larger than {ANSWER_BYTES_MAX} bytes")
+            raise malformed_response_error(f"it is larger than {ANSWER_BYTES_MAX} bytes")
         error = find_embedded_error(document)
         if error is not None:
             self._server.throttle.record_failure(error, self._server.clock.monotonic())
@@ -179,7 +179,7 @@ async def _body(response: aiohttp.ClientResponse, bytes_max: int, seconds: float
             while len(body) <= bytes_max and (piece := await _read_piece(response)):
                 if len(body) % PROGRESS_BYTES + len(piece) >= PROGRESS_BYTES:
                     timeout.reschedule(asyncio.get_running_loop().time() + seconds)
-                    note_progress()
+                    record_progress()
                 body += piece
     except (aiohttp.ClientError, TimeoutError, OSError) as error:
         raise translate_connection_error(error) from error
@@ -195,5 +195,5 @@ async def _read_piece(response: aiohttp.ClientResponse) -> bytes:
 
 def _require_empty_body(answer: Answer) -> Answer:
     if answer.document.strip():
-        raise malformed_response("got a page instead of a confirmation")
+        raise malformed_response_error("got a page instead of a confirmation")
     return answer

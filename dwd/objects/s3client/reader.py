@@ -17,7 +17,7 @@ from dwd.objects.s3client.server import translate_connection_error
 from dwd.objects.s3protocol.checksums import Hasher, encode_digest, new_hasher
 from dwd.objects.values import Checksum
 from dwd.runtime.files import Buffer
-from dwd.runtime.silence import note_progress
+from dwd.runtime.silence import record_progress
 
 Reopen = Callable[[ByteRange], Awaitable[aiohttp.ClientResponse]]
 """Requests the remaining range of the object, with the same ETag."""
@@ -71,7 +71,7 @@ class HttpReader:
                             raise Corrupt("remote.too_long", f"received more data than the size of {self.info.key!r}")
                         if offset - checkpoint >= PROGRESS_BYTES:
                             checkpoint, failures, self._seconds_left = offset, 0, self._phase_seconds
-                            note_progress()
+                            record_progress()
                         if self._hasher is not None:
                             self._hasher.update(piece)
                         yield piece

@@ -18,7 +18,7 @@ from aiohttp.connector import Connection
 
 from dwd.base.units import KIB
 from dwd.net.http.http import acknowledged_bytes
-from dwd.runtime.silence import note_progress
+from dwd.runtime.silence import record_progress
 
 PROGRESS_BYTES = 4 * KIB
 """A request that transfers fewer bytes than this in one timeout period has stalled.
@@ -62,7 +62,7 @@ class RequestTimer:
     def _poll_progress(self, connection: socket.socket, counted: int) -> None:
         if (acknowledged := acknowledged_bytes(connection)) - counted >= PROGRESS_BYTES:
             counted = acknowledged
-            note_progress()
+            record_progress()
             if self._timeout.when() is not None:
                 self.restart(1)
         pause = self._phase_seconds / CHECKS_PER_PHASE

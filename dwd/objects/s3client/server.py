@@ -26,7 +26,7 @@ from dwd.objects.s3client.core.requests import SignedRequest
 from dwd.objects.s3client.core.retry_policy import AdaptiveThrottle
 from dwd.objects.s3client.request_timer import RequestTimer, TimedConnector
 from dwd.runtime.files import Buffer
-from dwd.runtime.silence import note_progress
+from dwd.runtime.silence import record_progress
 
 CONNECTIONS_MAX = 64
 CONNECT_SECONDS = 10.0
@@ -125,7 +125,7 @@ async def _stream_with_timeout(
             for offset in range(0, len(chunk), PIECE_BYTES):
                 restart(1)
                 yield memoryview(chunk)[offset : offset + PIECE_BYTES]
-                note_progress()
+                record_progress()
             restart(None)
     finally:
         restart(1)

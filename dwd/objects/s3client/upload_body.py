@@ -9,7 +9,7 @@ from contextlib import aclosing
 
 from dwd.base.errors import Corrupt, InvalidArgument
 from dwd.objects.core.checksums import is_md5_etag
-from dwd.objects.s3client.core.answers import malformed_response
+from dwd.objects.s3client.core.answers import malformed_response_error
 from dwd.objects.s3client.ports import KnowsMd5
 from dwd.objects.upload_port import Body
 from dwd.runtime.files import Buffer
@@ -71,7 +71,7 @@ class SentBody:
     def check(self, etag: str, *, is_md5: bool) -> None:
         """Verifies the server's ETag against the data that was sent. Raises Corrupt if the upload is unconfirmed."""
         if not etag or self._sent != self.length:
-            raise malformed_response("an upload was confirmed without an ETag, or before it was fully sent")
+            raise malformed_response_error("an upload was confirmed without an ETag, or before it was fully sent")
         if is_md5 and is_md5_etag(etag) and etag != self._md5.hex():
             raise Corrupt(
                 "remote.bad_digest", "the data stored by the server does not match the data sent", hint="try again"

@@ -33,7 +33,7 @@ from dwd.objects.core.records import RecordSeal
 from dwd.objects.deleted_keys import DeletedKeys
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.objects.tiering.recent_keys import RecentKeys
-from dwd.objects.transfer.lookup import first_page
+from dwd.objects.transfer.lookup import read_first_page
 from dwd.objects.transfer.remotes import Remotes
 from dwd.runtime.files import Buffer
 from dwd.runtime.silence import limit_inactivity
@@ -141,7 +141,9 @@ class RemoteTiers:
         tier = self.find(scheme)
         prefix = self.object_key(tier, "")
         async with self._guard_call(tier, self._clock.monotonic() + LIST_SECONDS_MAX):
-            page = await first_page(await self._open_bucket(tier), prefix=prefix, after=prefix + after if after else "")
+            page = await read_first_page(
+                await self._open_bucket(tier), prefix=prefix, after=prefix + after if after else ""
+            )
         return tuple(entry.key.removeprefix(prefix) for entry in page)
 
     async def check(self, depot: RemoteTier, *, deadline: float) -> None:
@@ -211,7 +213,7 @@ class RemoteTiers:
             async with self._guard_call(tier, deadline):
                 yield
         except Unavailable:
-            seconds = backoff.doubled(previous_seconds, REST_SECONDS_MIN, REST_SECONDS_MAX)
+            seconds = backoff.double_pause(previous_seconds, REST_SECONDS_MIN, REST_SECONDS_MAX)
             self.resting[tier.scheme] = (self._clock.monotonic() + seconds, seconds)
             raise
         self.resting.pop(tier.scheme, None)

@@ -21,7 +21,7 @@ from dwd.objects.core.checksums import composite_etag, is_md5_etag
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.encryption import KmsOptions
 from dwd.objects.s3client.ports import MayDropTags, RemoteBucket, RemoteObject, RemoteReader
-from dwd.objects.transfer.core.comparison import copied_headers
+from dwd.objects.transfer.core.comparison import build_copy_headers
 from dwd.objects.transfer.core.part_sizes import choose_part_bytes, etag_part_count, fits_part_count, split_into_parts
 from dwd.objects.transfer.core.progress import OpenUpload, upload_name
 from dwd.objects.values import Checksum, CompletedPart, ObjectHeaders, Precondition
@@ -118,7 +118,7 @@ class Copier:
 
     def _build_headers(self, info: RemoteObject, listed: RemoteObject) -> ObjectHeaders:
         if not self._version:
-            return copied_headers(info, modified_unix_ms=listed.modified_unix_ms)
+            return build_copy_headers(info, modified_unix_ms=listed.modified_unix_ms)
         return replace(info.headers, kms=KmsOptions() if info.is_encrypted else None)
 
     async def _copy_whole(self, wanted: RemoteObject, precondition: Precondition) -> bool:

@@ -18,7 +18,7 @@ The remaining keys are looked up one by one.
 ASKED_AT_ONCE = 16
 
 
-async def first_page(bucket: RemoteBucket, *, prefix: str, after: str) -> tuple[RemoteObject, ...]:
+async def read_first_page(bucket: RemoteBucket, *, prefix: str, after: str) -> tuple[RemoteObject, ...]:
     """Returns the next objects after the key `after`, or none at the end. Feature probe objects are omitted."""
     async with aclosing(bucket.pages(prefix=prefix, after=after)) as pages:
         async for page in pages:

@@ -27,7 +27,7 @@ from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.objects.s3protocol.dates import iso_date
 from dwd.objects.transfer.bucket_pair import BucketOpener, BucketPair, read_flag, read_pair
 from dwd.objects.transfer.core.progress import FailedObject, MirrorStatus, SweepProgress, decode_status, encode_status
-from dwd.objects.transfer.lookup import ASKED_AT_ONCE, find_counterparts, first_page
+from dwd.objects.transfer.lookup import ASKED_AT_ONCE, find_counterparts, read_first_page
 from dwd.objects.transfer.size_estimate import count_first_pages, count_versions
 from dwd.objects.transfer.sweep import Sweep, empty_source_error
 from dwd.objects.transfer.version_sweep import VersionOptions, VersionSweep
@@ -98,7 +98,7 @@ class MirrorKind:
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
         spec = read_spec(arguments)
         source, target = await self._open_buckets(spec)
-        _ = await first_page(target, prefix=spec.between.prefix, after="")  # checks that it can be listed
+        _ = await read_first_page(target, prefix=spec.between.prefix, after="")  # checks that it can be listed
         if spec.versions:
             count = await count_versions(*await self._places.open_versions(spec.between), spec.between.prefix)
         else:
@@ -204,7 +204,7 @@ class MirrorKind:
             is_mirror=True,
         )
         tally = await sweep.run()
-        return await prune(source, target, tally, prefix=prefix, alive=job.report) if spec.deletes else tally
+        return await prune_target(source, target, tally, prefix=prefix, alive=job.report) if spec.deletes else tally
 
     async def _open_buckets(self, spec: MirrorSpec) -> tuple[RemoteBucket, RemoteBucket]:
         """Opens and returns the source and the target."""
@@ -220,7 +220,7 @@ class MirrorKind:
         return self._places.clock.unix_ms()
 
 
-async def prune(
+async def prune_target(
     source: RemoteBucket,
     target: RemoteBucket,
     tally: SweepProgress,
@@ -234,7 +234,7 @@ async def prune(
     Raises SafetyRefused transfer.empty_source.
     """
     after, guard = "", LoopGuard()
-    while page := await first_page(target, prefix=prefix, after=after):
+    while page := await read_first_page(target, prefix=prefix, after=after):
         guard.advance(page[-1].key)
         in_source = await find_counterparts(source, page, prefix=prefix, after=after)
         gone: list[RemoteObject] = []
@@ -253,7 +253,7 @@ async def prune(
             (obj for obj in page if obj.key not in in_source), check_absent, at_once=ASKED_AT_ONCE
         )
         if gone:
-            if not await first_page(source, prefix=prefix, after=""):
+            if not await read_first_page(source, prefix=prefix, after=""):
                 raise empty_source_error()
             failed = await target.delete(gone)
             tally = tally.with_failures(FailedObject(key=obj.key, why=f"cannot delete it: {obj.why}") for obj in failed)

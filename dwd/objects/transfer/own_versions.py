@@ -13,7 +13,7 @@ from dwd.meta.core.shard.queries import ListVersions
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.objects import multipart, put, versions
 from dwd.objects.at_rest import bucket_encryption
-from dwd.objects.context import Context, bucket_row, fresh_bucket, propose
+from dwd.objects.context import Context, bucket_row, propose, read_current_bucket
 from dwd.objects.core.headers import decode_headers, encode_headers
 from dwd.objects.core.names import NEW_KEY, NULL, version_name
 from dwd.objects.documents import require_control_version
@@ -38,7 +38,7 @@ class OwnVersions:
     async def require_compatible(self, *, has_versions: bool, has_locks: bool) -> None:
         """Raises InvalidArgument if the bucket cannot store the source's versions or locks."""
         require_control_version(self._context, IMPORT_VERSION)
-        row = await fresh_bucket(self._context, self._name, deadline=self._new_deadline())
+        row = await read_current_bucket(self._context, self._name, deadline=self._new_deadline())
         if self._context.meta.view.strong_config(self._name):
             raise strong_unsupported_error(self._name, "importing versions")
         if has_versions and row.versioning is Versioning.OFF:

@@ -69,7 +69,7 @@ class Remotes:
 
     async def probe(self, remote: str, bucket: str, folder: str) -> None:
         """Detects a remote bucket's features by writing a test object under `folder`, unless they are already known."""
-        _ = await (await self.bucket(remote, bucket)).features(folder)
+        _ = await (await self.bucket(remote, bucket)).detect_features(folder)
 
     def row(self, remote: str) -> RemoteRow:
         """Returns the remote's row from the local control state. Raises NotFound."""

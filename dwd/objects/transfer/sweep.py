@@ -37,7 +37,7 @@ from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.objects.transfer.copier import Copier
 from dwd.objects.transfer.core.comparison import SyncAction, compare_head, compare_listed, is_newer
 from dwd.objects.transfer.core.progress import KEPT_NEWER, FailedObject, OpenUpload, SweepProgress, encode
-from dwd.objects.transfer.lookup import find_counterparts, first_page
+from dwd.objects.transfer.lookup import find_counterparts, read_first_page
 from dwd.runtime.pacing import TokenBucket
 from dwd.runtime.request_window import RequestWindow
 
@@ -117,7 +117,7 @@ class Sweep:
     async def run(self) -> SweepProgress:
         """Continues from the given progress to the last object. Raises errors that affect more than one object."""
         guard = LoopGuard(self.tally.after)
-        while page := await first_page(self._source, prefix=self._prefix, after=self.tally.after):
+        while page := await read_first_page(self._source, prefix=self._prefix, after=self.tally.after):
             guard.advance(page[-1].key)
             await self._sync_page(page)
             self._require_few_troubles()
@@ -196,11 +196,11 @@ class Sweep:
 
     async def _find_still_listed(self, keys: set[str]) -> set[str]:
         """Returns those of `keys` that the source still lists, and that therefore were not really deleted."""
-        page = await first_page(self._source, prefix=self._prefix, after=self.tally.after) if keys else ()
+        page = await read_first_page(self._source, prefix=self._prefix, after=self.tally.after) if keys else ()
         listed = keys & {entry.key for entry in page}
 
         async def check_listed(key: str) -> None:  # the page may end earlier than it did before
-            if any(entry.key == key for entry in await first_page(self._source, prefix=key, after="")):
+            if any(entry.key == key for entry in await read_first_page(self._source, prefix=key, after="")):
                 listed.add(key)
 
         await self._window.run(keys - listed, check_listed)
@@ -274,7 +274,7 @@ class Sweep:
     async def _require_buckets_listable(self, key: str) -> None:
         """Raises if either bucket cannot be listed, because the failure is then not specific to the object."""
         for bucket in (self._source, self._target):
-            _ = await first_page(bucket, prefix=key, after="")
+            _ = await read_first_page(bucket, prefix=key, after="")
 
     def _record_skipped_object(self, key: str, version: str, error: DwError) -> FailedObject:
         job = job_name(self._job.id)

@@ -29,7 +29,7 @@ from dwd.objects.s3client.versions import HttpVersions
 from dwd.objects.transfer.copier import Copier
 from dwd.objects.transfer.core.comparison import is_newer
 from dwd.objects.transfer.core.progress import KEPT_NEWER, FailedObject, SweepProgress, encode
-from dwd.objects.transfer.core.version_plan import VersionCopy, deleted_at_source, plan_key
+from dwd.objects.transfer.core.version_plan import VersionCopy, find_deleted_at_source, plan_key
 from dwd.objects.transfer.histories import read_key_histories, read_key_history, read_next_keys
 from dwd.objects.transfer.own_bucket import remote_object
 from dwd.objects.transfer.own_versions import OwnVersions, local_version_id
@@ -242,7 +242,7 @@ class VersionSweep(Sweep):
         while page := await read_next_keys(self._own, prefix=prefix, after=after):
             source = await read_key_histories(self._remote, page, prefix=prefix, after=after)
             whole = (key for key in page if len(source[key]) <= IMPORTED_VERSIONS_MAX)
-            gone = [rows for key in whole if (rows := deleted_at_source(source[key], page[key]))]
+            gone = [rows for key in whole if (rows := find_deleted_at_source(source[key], page[key]))]
             if gone and not await read_next_keys(self._remote, prefix=prefix, after=""):
                 raise empty_source_error()
             if self._options.verifies:

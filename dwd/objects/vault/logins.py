@@ -153,7 +153,7 @@ class SharedLogins:
                 role.revision = ABSENT
             elif record.revision != role.revision:
                 role.state, role.revision = record.value, record.revision
-                role.token = self._records.secret(record).decode()
+                role.token = self._records.decrypt_secret(record).decode()
 
     async def _find_record(self, name: str, seen_revision: int) -> Kept[LoginState] | None:
         """Reads the login record from the control group.

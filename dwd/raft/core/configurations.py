@@ -14,7 +14,7 @@ from dwd.raft.core.quorum import Half
 from dwd.raft.core.types import Configuration, Entry, EntryKind, Member, MemberRole
 
 
-def halves_of(configuration: Configuration) -> tuple[Half, ...]:
+def list_voter_sets(configuration: Configuration) -> tuple[Half, ...]:
     """Returns the voter sets that each need a majority: one normally, two in a joint configuration (thesis 4.3)."""
     incoming = tuple(m.replica for m in configuration.voters())
     return (incoming, configuration.outgoing) if configuration.is_joint else (incoming,)
@@ -30,7 +30,7 @@ class Configurations:
     def _activate_newest(self) -> None:
         self.index, self.current = self._history[-1]
         """`index` is the position of the entry or snapshot that set the current configuration."""
-        self.halves = halves_of(self.current)
+        self.halves = list_voter_sets(self.current)
         self.voters: tuple[ReplicaId, ...] = tuple(sorted({voter for half in self.halves for voter in half}))
         """In a joint configuration, this includes both the old and the new voters."""
         self.witnesses: frozenset[ReplicaId] = frozenset(
@@ -63,7 +63,7 @@ class Configurations:
         """
         recent = self._history[-2:] if self.index > commit else self._history[-1:]
         for _, configuration in reversed(recent):
-            if any(replica in half for half in halves_of(configuration)):
+            if any(replica in half for half in list_voter_sets(configuration)):
                 return configuration.find(replica)
         return None
 
@@ -72,7 +72,7 @@ class Configurations:
         while len(self._history) > 1 and self._history[1][0] <= commit:
             del self._history[0]
 
-    def between(self, after: int, upto: int) -> tuple[tuple[LogIndex, Configuration], ...]:
+    def list_between(self, after: int, upto: int) -> tuple[tuple[LogIndex, Configuration], ...]:
         """Returns the configurations set by entries in (after, upto], except those `discard_superseded` removed."""
         return tuple(record for record in self._history if after < record[0] <= upto)
 

@@ -24,7 +24,7 @@ from dwd.base.errors import AlreadyExists, Busy, Conflict, DwError, InvalidArgum
 from dwd.base.ids import LogIndex, ReplicaId, Stamp, stamp_of
 from dwd.raft.core import relay
 from dwd.raft.core.configuration_codec import MEMBERS_MAX, MEMBERS_WITHOUT_RELAYS_MAX, encode_configuration
-from dwd.raft.core.configurations import halves_of
+from dwd.raft.core.configurations import list_voter_sets
 from dwd.raft.core.effects import Accepted
 from dwd.raft.core.log_view import entry_bytes
 from dwd.raft.core.propose import append_as_leader, find_proposal_error, refuse
@@ -107,7 +107,7 @@ def _validate_change(state: State, change: ConfigurationChange | JointChange) ->
 
 def _check_quorum_reachable(state: State, configuration: Configuration) -> None:
     """Refuses a change that would leave no reachable majority, because it could never be committed."""
-    halves = halves_of(configuration)
+    halves = list_voter_sets(configuration)
     if halves == state.configurations.halves:
         return
     for half in halves:

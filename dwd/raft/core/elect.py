@@ -33,7 +33,7 @@ def may_campaign(state: State) -> bool:
     return state.needed if state.witness or member.role is MemberRole.WITNESS or member.priority == 0 else True
 
 
-def stagger_ticks(state: State) -> int:
+def campaign_delay_ticks(state: State) -> int:
     """Returns how many ticks this replica delays its campaign, so that preferred candidates go first.
 
     Voters are ranked by priority, then by ID, and their delays are spread over STAGGER_MS.
@@ -56,13 +56,13 @@ def reset_election_timer(state: State) -> None:
     timers, options = state.timers, state.options
     timers.election = 0
     if timers.hurry > 0:
-        timers.patience = 1 + stagger_ticks(state) + state.rng.below(3)
+        timers.patience = 1 + campaign_delay_ticks(state) + state.rng.below(3)
         return
     if state.configurations.voters == (state.replica,):
         timers.patience = 1
         return
     span = options.election_ticks_max - options.election_ticks_min + 1
-    timers.patience = options.election_ticks_min + state.rng.below(span) + stagger_ticks(state)
+    timers.patience = options.election_ticks_min + state.rng.below(span) + campaign_delay_ticks(state)
 
 
 def become_follower(state: State, term: Term, leader: ReplicaId) -> None:
@@ -101,7 +101,7 @@ def report_unreachable(state: State, replica: ReplicaId) -> None:
         if replica in state.leader_reads.quickest:
             state.leader_reads.quickest.remove(replica)
             thrift.stop_delaying(state)
-            read.widen_round(state)
+            read.broadcast_read_round(state)
     elif replica == state.leader and not state.options.lease_reads:
         _handle_lost_leader(state)
 
@@ -118,7 +118,7 @@ def campaign_early(state: State) -> None:
     """Campaigns without waiting for the election timeout, because the group is known to have no leader."""
     state.timers.hurry = state.options.election_ticks_min
     state.timers.election = 0
-    state.timers.patience = stagger_ticks(state)
+    state.timers.patience = campaign_delay_ticks(state)
     if state.timers.patience == 0 and may_campaign(state):
         campaign(state)
 

@@ -82,7 +82,7 @@ class LogView:
             return self._run_term[-1]
         return self._run_term[bisect_right(self._run_first, index) - 1]
 
-    def last_at_or_below(self, index: int, term: int) -> tuple[LogIndex, Term]:
+    def find_last_at_or_below(self, index: int, term: int) -> tuple[LogIndex, Term]:
         """Returns the last position up to `index` whose term is at most `term`.
 
         Below the compacted position the term is unknown, and is returned as 0.

@@ -136,7 +136,7 @@ class Node:
     def transfer_leadership(self, target: ReplicaId | None) -> None:
         """Transfers leadership to `target`, or to the voter that can take over soonest, after catching it up.
 
-        The transfer is aborted after the minimum election timeout, and `transferring` returns to 0. Naming this replica
+        The transfer is aborted after the minimum election timeout, and `transfer_target` returns to 0. Naming this replica
         aborts it immediately. Raises NotLeader, NotFound, Conflict (another transfer is running) or SafetyRefused (no
         eligible, reachable target).
         """
@@ -144,7 +144,7 @@ class Node:
         check(self._state)
 
     @property
-    def transferring(self) -> ReplicaId:
+    def transfer_target(self) -> ReplicaId:
         """The target of the running leadership transfer, or 0. No proposals are accepted during a transfer."""
         return NO_REPLICA if self._state.transfer is None else self._state.transfer.target
 
@@ -251,9 +251,9 @@ class Node:
         """
         return quiescence.may_quiesce(self._state, away)
 
-    def may_quiesce_behind(self, leader: ReplicaId, term: Term, index: LogIndex) -> bool:
+    def may_follower_quiesce(self, leader: ReplicaId, term: Term, index: LogIndex) -> bool:
         """Returns whether this follower may quiesce: it is idle, with exactly this leader, term and index."""
-        return quiescence.may_quiesce_behind(self._state, leader, term, index)
+        return quiescence.may_follower_quiesce(self._state, leader, term, index)
 
     def resume_ticks(self, *, silent_ticks: int, alive: Collection[ReplicaId]) -> None:
         """Reports that ticks are resuming after quiescence (`dwd.raft.core.quiescence`)."""
@@ -263,13 +263,13 @@ class Node:
         """Returns whether ticks are needed only for heartbeats and reads."""
         return quiescence.is_steady(self._state)
 
-    def count_silence(self, ticks: int) -> None:
+    def record_leader_silence(self, ticks: int) -> None:
         """Tells a follower that was not ticked that its leader has been silent for at least `ticks`."""
-        quiescence.count_silence(self._state, ticks)
+        quiescence.record_leader_silence(self._state, ticks)
 
-    def forget_entries(self) -> None:
+    def evict_applied_entries(self) -> None:
         """Frees cached entries that are durable and applied."""
-        quiescence.forget_entries(self._state)
+        quiescence.evict_applied_entries(self._state)
 
     def has_effects(self) -> bool:
         return gather.has_effects(self._state)

@@ -50,7 +50,7 @@ def may_quiesce(state: State, away: Collection[ReplicaId]) -> bool:
     return holds_majority(state.configurations.halves, lambda voter: voter not in away)
 
 
-def may_quiesce_behind(state: State, leader: ReplicaId, term: Term, index: LogIndex) -> bool:
+def may_follower_quiesce(state: State, leader: ReplicaId, term: Term, index: LogIndex) -> bool:
     """Returns whether this follower or learner may quiesce.
 
     It must be idle and follow `leader` in `term`, and its log must end at `index`.
@@ -114,12 +114,12 @@ def resume_ticks(state: State, *, silent_ticks: int, alive: Collection[ReplicaId
     timers.election = silent_ticks
 
 
-def count_silence(state: State, ticks: int) -> None:
+def record_leader_silence(state: State, ticks: int) -> None:
     """Advances a follower's election timer to at least `ticks`, the time for which its leader has been silent."""
     if state.role is Role.FOLLOWER:
         state.timers.election = max(state.timers.election, ticks)
 
 
-def forget_entries(state: State) -> None:
+def evict_applied_entries(state: State) -> None:
     """Frees the cached entries. They are read from the log store when needed."""
     state.log.evict(state.applied, 0)

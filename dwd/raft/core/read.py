@@ -172,7 +172,7 @@ def _get_confirming_replica(state: State, waiting: WaitingRead) -> ReplicaId:
     return state.replica if waiting.index_min else waiting.source
 
 
-def widen_round(state: State) -> None:
+def broadcast_read_round(state: State) -> None:
     """Sends the open read round's heartbeat to all peers that have not replied.
 
     With `thrifty_reads`, the round first went only to a few voters, which may be slow or down.

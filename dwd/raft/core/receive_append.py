@@ -22,7 +22,7 @@ def receive_append(state: State, append: Append) -> None:
         unverified_tail.acknowledge(state, state.commit)
         return
     if log.term_of(append.previous_index) != append.previous_term:
-        hint_index, hint_term = log.last_at_or_below(append.previous_index, append.previous_term)
+        hint_index, hint_term = log.find_last_at_or_below(append.previous_index, append.previous_term)
         state.send(
             AppendReply(
                 source=state.replica,

@@ -45,7 +45,7 @@ def _handle_rejection(state: State, progress: Progress, reply: AppendReply) -> N
     """
     if progress.state is ProgressState.SNAPSHOT and reply.hint_index < state.log.base.index:
         return
-    index, _ = state.log.last_at_or_below(reply.hint_index, reply.hint_term)
+    index, _ = state.log.find_last_at_or_below(reply.hint_index, reply.hint_term)
     previous_probe = progress.next if progress.state is ProgressState.PROBE else 0
     progress.probe(min(index, state.last_sendable_index) + 1)
     progress.paused = progress.next == previous_probe

@@ -22,7 +22,7 @@ def receive_heartbeat(state: State, heartbeat: Heartbeat) -> None:
         state.commit_to(heartbeat.commit)
     else:
         state.commit_to(min(heartbeat.commit, state.verified))
-        unverified_tail.ask_leader(state)
+        unverified_tail.request_tail_confirmation(state)
     state.send(
         HeartbeatReply(
             source=state.replica,

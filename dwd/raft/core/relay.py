@@ -31,7 +31,7 @@ def update_targets(state: State) -> None:
     if fan_out:
         tree = state.tree = state.tree or Tree(NO_REPLICA if leads else state.leader)
         tree.rebuild(state.configuration, state.replica, fan_out)
-        orphans.update(tree.orphans(state.options.election_ticks_min))
+        orphans.update(tree.list_unreported_learners(state.options.election_ticks_min))
         targets = orphans.union(tree.children, state.configurations.voters if leads else ())
     else:
         state.tree = None

@@ -88,7 +88,7 @@ def adopt_replaced_machine(state: State, meta: SnapshotMeta) -> tuple[tuple[LogI
     """
     if not can_replace_machine(state, meta):
         raise InvariantViolation("the log does not continue from the state machine's position", index=meta.index)
-    skipped = state.configurations.between(state.applied, meta.index)
+    skipped = state.configurations.list_between(state.applied, meta.index)
     state.commit_to(meta.index)
     state.handed = LogIndex(max(state.handed, meta.index))
     apply.record_applied(state, meta.index)

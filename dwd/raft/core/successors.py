@@ -1,6 +1,6 @@
 """Finds the voters that could take over from this leader.
 
-Every choice of a new leader uses `successors`: on shutdown, for a slow disk, for a leader that has lost its vote or
+Every choice of a new leader uses `iter_successors`: on shutdown, for a slow disk, for a leader that has lost its vote or
 only stands in for others, and for a voter of higher priority.
 """
 
@@ -19,7 +19,7 @@ def may_lead(state: State, member: Member) -> bool:
     return member.role is MemberRole.VOTER and member.priority > 0 and member.replica in state.configurations.halves[0]
 
 
-def successors(state: State, *, reluctant: bool = False) -> Iterator[tuple[Member, Progress]]:
+def iter_successors(state: State, *, reluctant: bool = False) -> Iterator[tuple[Member, Progress]]:
     """Yields the voters that may lead, respond, and can catch up from the log. `reluctant` includes those that prefer
     not to lead.
     """

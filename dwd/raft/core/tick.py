@@ -65,7 +65,7 @@ def _tick_leader(state: State, *, hindered: bool) -> None:
         thrift.stop_delaying(state)
         send_heartbeats(state)
     else:
-        read.widen_round(state)
+        read.broadcast_read_round(state)
 
 
 def _tick_relay(state: State) -> None:

@@ -18,7 +18,7 @@ from dwd.raft.core.messages import TimeoutNow
 from dwd.raft.core.replicate import send_heartbeats
 from dwd.raft.core.state import State, Transfer
 from dwd.raft.core.status import ProgressState
-from dwd.raft.core.successors import may_lead, pick_best_successor, successors
+from dwd.raft.core.successors import iter_successors, may_lead, pick_best_successor
 from dwd.raft.core.types import NO_REPLICA, Role
 
 REST_TIMEOUTS = 10
@@ -37,7 +37,7 @@ def begin(state: State, target: ReplicaId | None) -> None:
         state.transfer = None
         return
     if target is None:
-        successor = pick_best_successor(successors(state))
+        successor = pick_best_successor(iter_successors(state))
         if successor is None:
             raise SafetyRefused("raft.no_heir", "no other reachable voter can lead the group")
         target = successor.replica
@@ -100,7 +100,7 @@ def resign(state: State) -> None:
     """Steps down, after announcing the commit index and sending TimeoutNow to the best successor."""
     send_heartbeats(state)
     successor = pick_best_successor(
-        (member, progress) for member, progress in successors(state) if progress.match >= state.commit
+        (member, progress) for member, progress in iter_successors(state) if progress.match >= state.commit
     )
     if successor is not None:
         state.lease_barred = True
@@ -122,7 +122,7 @@ def transfer_by_priority(state: State) -> None:
     leader = state.configuration.find(state.replica)
     better = [
         member
-        for member, progress in successors(state)
+        for member, progress in iter_successors(state)
         if (leader is None or member.priority > leader.priority)
         and progress.state is ProgressState.REPLICATE
         and progress.match >= state.commit

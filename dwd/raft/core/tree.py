@@ -69,7 +69,7 @@ class Tree:
         distant = self.distant.get(replica)
         return distant.match if distant is not None and self.ticks - distant.named <= patience else None
 
-    def orphans(self, patience: int) -> Iterable[ReplicaId]:
+    def list_unreported_learners(self, patience: int) -> Iterable[ReplicaId]:
         """Returns the learners that no relay has reported recently. This replica must replicate to them directly.
 
         The timeout grows by `patience` ticks with each level. A dead relay's children are therefore taken over first,

@@ -73,7 +73,7 @@ def _verify_if_matched(state: State) -> None:
         mark_verified(state)
 
 
-def ask_leader(state: State) -> None:
+def request_tail_confirmation(state: State) -> None:
     """Asks the leader to confirm the tail, and retries since messages get lost. Runs on each tick and heartbeat."""
     doubt = state.doubt
     if doubt is None or state.role is not Role.FOLLOWER or state.leader == NO_REPLICA:

@@ -22,7 +22,7 @@ from dwd.base.ids import ReplicaId
 from dwd.raft.core import transfer
 from dwd.raft.core.state import State
 from dwd.raft.core.status import ProgressState
-from dwd.raft.core.successors import pick_best_successor, successors
+from dwd.raft.core.successors import iter_successors, pick_best_successor
 from dwd.raft.core.types import MemberRole
 
 
@@ -46,7 +46,9 @@ def hand_over(state: State) -> None:
     if state.transfer is not None:
         return
     ready = (
-        (m, progress) for m, progress in successors(state, reluctant=True) if progress.state is ProgressState.REPLICATE
+        (m, progress)
+        for m, progress in iter_successors(state, reluctant=True)
+        if progress.state is ProgressState.REPLICATE
     )
     successor = pick_best_successor(ready)
     if successor is not None:

@@ -40,7 +40,7 @@ class RejectionLog:
         self._next_log_at: dict[str, float] = {}
         self._unlogged: dict[str, int] = {}
 
-    def note(self, reason: str, *, group: GroupId, source: ReplicaId, node: NodeId, count: int = 1) -> None:
+    def record_rejection(self, reason: str, *, group: GroupId, source: ReplicaId, node: NodeId, count: int = 1) -> None:
         REFUSED.add(count, reason=reason)
         unlogged = self._unlogged[reason] = self._unlogged.get(reason, 0) + count
         now = self._clock.monotonic()

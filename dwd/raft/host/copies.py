@@ -144,7 +144,7 @@ class Copies:
         copies = [c for c in self._copies.values() if c.group == group]
         return min((c.meta.index for c in copies if not sending or c.users or c.token in in_transit), default=None)
 
-    def sweep(self) -> None:
+    def delete_idle_copies(self) -> None:
         """Deletes idle copies. It is cheap when there are none."""
         if not self._copies and not self._transfers:
             return

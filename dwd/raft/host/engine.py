@@ -158,7 +158,7 @@ class Engine:
 
     def spawn(self, group: GroupId, work: Coroutine[Any, Any, None], *, name: str) -> None:
         """Starts background work whose errors stop only this group's replica."""
-        self._tasks.spawn_around(
+        self._tasks.spawn_wrapper(
             self._run_isolated(group, self.replicas.get(group), work), work, name=f"{name}-{group}"
         )
 
@@ -331,7 +331,7 @@ class Engine:
         broken = self.broken.get(group)
         for parcel in parcels:
             if not isinstance(parcel, Absent):
-                self._rejections.note(NO_REPLICA_HERE, group=group, source=parcel.source, node=node)
+                self._rejections.record_rejection(NO_REPLICA_HERE, group=group, source=parcel.source, node=node)
                 quarantined = broken is not None and broken.replica == parcel.target
                 reason = Absence.QUARANTINED if quarantined else Absence.UNKNOWN
                 absent = Absent(source=parcel.target, target=parcel.source, reason=reason)

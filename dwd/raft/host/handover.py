@@ -63,7 +63,7 @@ class Handover:
             core.transfer_leadership(None)
         else:
             core.transfer_leadership(_require_replica_on(status, to))
-        self._target = core.transferring
+        self._target = core.transfer_target
 
     def report_new_leader(self, node: NodeId) -> None:
         """Resolves all waiting callers with the new leader's node."""

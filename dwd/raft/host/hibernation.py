@@ -141,7 +141,7 @@ class Hibernation:
             self._silent.discard(node)
             self._wake_where(lambda rest: not rest.leader and node in rest.away)
 
-    def count_silence(self, nodes: Collection[NodeId], ticks: int) -> None:
+    def mark_nodes_silent(self, nodes: Collection[NodeId], ticks: int) -> None:
         """Treats the nodes as silent for at least `ticks`."""
         for node in self._heard.keys() & nodes:
             self._heard[node] = min(self._heard[node], self._ticks - ticks)
@@ -166,7 +166,7 @@ class Hibernation:
 
     def receive_request(self, replica: Replica, node: NodeId, nap: Nap) -> None:
         """Answers the leader's request to hibernate, and hibernates if this replica is idle and caught up."""
-        agreed = not replica.has_pending_work() and replica.core.may_quiesce_behind(nap.source, nap.term, nap.index)
+        agreed = not replica.has_pending_work() and replica.core.may_follower_quiesce(nap.source, nap.term, nap.index)
         reply = NapReply(source=replica.id, target=nap.source, term=nap.term, index=nap.index, agreed=agreed)
         if agreed and replica.group not in self._hibernating:
             self._hibernate(replica, nap.source, nap.term, nap.index, leader=node, away=frozenset())
@@ -301,7 +301,7 @@ class Hibernation:
             else:
                 self._heard.setdefault(node, self._ticks)
         replica.dormant = True
-        replica.core.forget_entries()
+        replica.core.evict_applied_entries()
         replica.applier.rest()
         HIBERNATIONS.add(1, to="resting")
 

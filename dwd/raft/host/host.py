@@ -338,9 +338,9 @@ class Host(HostView):
         """Makes local replicas decline transfers and campaign last. They still win if no other voter can."""
         self._engine.avoid_leadership(wanted=wanted)
 
-    def note_poor_links(self) -> None:
+    def report_poor_links(self) -> None:
         """Makes this node transfer its leaderships and avoid new ones for a while."""
-        self._slow_disk.note_poor_links()
+        self._slow_disk.report_poor_links()
 
     def fail_waiting(self) -> None:
         """Fails all pending proposals and reads before a shutdown, since their quorum may already be gone."""
@@ -380,8 +380,8 @@ class Host(HostView):
         if self._ticks % HOUSEKEEPING_TICKS:
             return
         self._slow_disk.check_latency(now)
-        self._copies.sweep()
-        self._transfers.sweep()
+        self._copies.delete_idle_copies()
+        self._transfers.delete_expired_downloads()
         pinning = set(self._log.pinning())
         for group, replica in self._engine.replicas.items():
             pinned = group in pinning

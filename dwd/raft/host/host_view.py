@@ -101,7 +101,7 @@ class HostView:
         contact_at = float("-inf") if replica is None else max(replica.heard_leader, replica.led_at)
         return None if contact_at == float("-inf") else self._clock.monotonic() - contact_at
 
-    def note_full(self, reason: str) -> None:
+    def report_disk_full(self, reason: str) -> None:
         """Records that the disk is down to its reserve, for `full` to report. An empty `reason` clears the record."""
         self._reported_full = (self._reported_full or (reason, self._clock.monotonic())) if reason else None
 

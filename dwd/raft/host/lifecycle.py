@@ -33,7 +33,7 @@ from dwd.raft.host.context import HostContext
 from dwd.raft.host.engine import Broken, Engine, make_stopped_error
 from dwd.raft.host.leadership import Leadership
 from dwd.raft.host.open_machines import OpenMachines
-from dwd.raft.host.recovery import configurations, reconcile
+from dwd.raft.host.recovery import list_configurations, reconcile
 from dwd.raft.host.replica import Replica
 from dwd.raft.host.witness_machine import WitnessMachine
 from dwd.raft.ports import Doubt, LogWrite, RecoveredLog, StateMachine
@@ -160,7 +160,7 @@ class Lifecycle:
                 await present.applier.wait_closed()
             if broken is None:
                 raise NotFound("raft.no_group", "this node has no replica of the group", group=group)
-            self._context.persister.forget(group)
+            self._context.persister.discard_writes(group)
             lane = self._lanes.lane(f"group-{group}")
             machine = await lane.submit(partial(self._machines, group))
             try:
@@ -260,7 +260,7 @@ class Lifecycle:
         return WitnessMachine(log.compacted) if log.witness else self._machines(log.group)
 
     def _start_replica(self, log: RecoveredLog, machine: StateMachine, position: SnapshotMeta, lane: Lane) -> None:
-        history = configurations(log, position.index)
+        history = list_configurations(log, position.index)
         core = Node(
             group=log.group,
             replica=log.replica,
@@ -315,7 +315,7 @@ class Lifecycle:
         if replica is not None:
             self._engine.close_replica(replica, make_stopped_error(group))
             await replica.applier.wait_closed()
-        self._context.persister.forget(group)
+        self._context.persister.discard_writes(group)
         await self._context.log.drop(group)
         await self._lanes.run(partial(self._discard_machine, group))
 

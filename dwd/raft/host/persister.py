@@ -101,7 +101,7 @@ class Persister:
             batch.bytes += sum(len(entry.payload) for entry in write.entries)
         batch.callbacks.append(done)
 
-    def forget(self, group: GroupId) -> None:
+    def discard_writes(self, group: GroupId) -> None:
         """Discards a removed replica's pending writes, so they cannot reach the log after its removal."""
         for batch in (*self._in_flight, *self._pending):
             batch.writes = [write for write in batch.writes if write.group != group]
@@ -144,7 +144,7 @@ class Persister:
             self._pause_writes(error)
             self._finish_batch(batch, _WriteState.REFUSED)
         else:
-            self._tasks.spawn_around(self._await_write(batch, written, began), written, name="persist")
+            self._tasks.spawn_wrapper(self._await_write(batch, written, began), written, name="persist")
 
     async def _await_write(self, batch: _Batch, written: Coroutine[Any, Any, None], began: float) -> None:
         try:

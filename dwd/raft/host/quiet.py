@@ -171,7 +171,7 @@ class QuietMode:
             return
         ticks = round((self._pulse_seconds - self._grace_seconds) / self._tick_seconds)
         # Without the control leader, no peer is known to be alive.
-        self._hibernation.count_silence(self._hibernation.peers() if self._leader in late else late, ticks)
+        self._hibernation.mark_nodes_silent(self._hibernation.peers() if self._leader in late else late, ticks)
         for replica in self._replicas.values():
             if not replica.dormant and replica.leadership.node in late:
-                replica.core.count_silence(ticks)
+                replica.core.record_leader_silence(ticks)

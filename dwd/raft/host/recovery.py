@@ -44,7 +44,7 @@ def reconcile(log: RecoveredLog, machine: SnapshotMeta) -> tuple[RecoveredLog, L
     return replace(log, hard_state=replace(log.hard_state, commit=machine.index)), None
 
 
-def configurations(log: RecoveredLog, applied: LogIndex) -> list[tuple[LogIndex, Configuration]]:
+def list_configurations(log: RecoveredLog, applied: LogIndex) -> list[tuple[LogIndex, Configuration]]:
     """Returns each (start index, configuration) from the compacted position up to `applied`."""
     changes = [e for e in log.entries if e.kind is EntryKind.CONFIGURATION and e.index <= applied]
     return [

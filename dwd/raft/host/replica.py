@@ -96,7 +96,7 @@ class Replica:
     def receive(self, node: NodeId, parcels: Sequence[Parcel]) -> None:
         for parcel in parcels:
             if self._nodes.get(parcel.source, node) != node:
-                self._context.rejections.note(WRONG_NODE, group=self.group, source=parcel.source, node=node)
+                self._context.rejections.record_rejection(WRONG_NODE, group=self.group, source=parcel.source, node=node)
             elif parcel.target != self.id:
                 self._routes.reply_absent(node, parcel)
             elif isinstance(parcel, Absent):
@@ -150,7 +150,7 @@ class Replica:
                 if hindrance is not None:
                     self.proposals.refuse_waiting(hindrance)
                 elif (
-                    self.core.transferring == NO_REPLICA
+                    self.core.transfer_target == NO_REPLICA
                     and self.proposals.is_round_due()
                     and self._context.persister.try_admit(self.group)
                 ):
@@ -209,7 +209,7 @@ class Replica:
         if effects.reads_refused:
             self.reads.fail_refused(effects.reads_refused)
         for drop in effects.dropped:
-            self._context.rejections.note(
+            self._context.rejections.record_rejection(
                 drop.refusal, group=self.group, source=drop.source, node=self.node_of(drop.source), count=drop.count
             )
 

@@ -54,7 +54,7 @@ class SlowDisk:
         self._not_before: dict[GroupId, float] = {}
         self._poor_links_until = float("-inf")
 
-    def note_poor_links(self) -> None:
+    def report_poor_links(self) -> None:
         """Moves leaderships off this node and avoids new ones for POOR_LINKS_SECONDS, as for a slow disk."""
         self._poor_links_until = self._clock.monotonic() + POOR_LINKS_SECONDS
         self._transfer_leaderships(self._clock.monotonic())

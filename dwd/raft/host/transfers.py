@@ -132,7 +132,7 @@ class Transfers:
             self._stop(transfer)
             _ = self._get_lane(group).submit(transfer.file.discard)
 
-    def sweep(self) -> None:
+    def delete_expired_downloads(self) -> None:
         """Deletes expired partial downloads. It is cheap when there are none."""
         now = self._clock.monotonic()
         for path in [p for p, since in self._partial_files.items() if now - since > REMAINS_SECONDS]:
@@ -241,7 +241,7 @@ class Transfers:
         request = self._build_request(replica, transfer)
         end = header.bytes_total
         if header.digest:
-            hashes = await self._run_io(replica.group, partial(transfer.file.hashes, transfer.offset))
+            hashes = await self._run_io(replica.group, partial(transfer.file.hash_range, transfer.offset))
             request = replace(request, ranged=True, length=RANGE_BYTES, page_hashes=hashes)
             end = min(end, transfer.offset + RANGE_BYTES)
         async with aclosing(self._transport.fetch_snapshot(transfer.node, request)) as items:

@@ -41,11 +41,11 @@ class RecentEntries:
             if cached and cached[0] is entry:
                 cached.popleft()
 
-    def forget(self, group: GroupId) -> None:
+    def evict_group(self, group: GroupId) -> None:
         """Drops a group's cache after a reset or removal. Its items in the eviction queue age out normally."""
         self._groups.pop(group, None)
 
-    def first(self, group: GroupId) -> int | None:
+    def first_cached_index(self, group: GroupId) -> int | None:
         """Returns the first cached index, or None."""
         cached = self._groups.get(group)
         return cached[0].index if cached else None

@@ -36,13 +36,13 @@ class LogSpace:
         self._sizes = dict(sizes)
         self._written_ms: dict[int, int] = {}
 
-    def note_recovered(self, index: GroupIndex, entries: Sequence[Entry]) -> None:
+    def record_recovered_ages(self, index: GroupIndex, entries: Sequence[Entry]) -> None:
         """Derives the segments' ages from the timestamps of one group's recovered entries."""
         for segment in self._sizes:
             if (last := index.find_last_index_in(segment)) >= index.first:
-                self.note_entry(segment, entries[last - index.first])
+                self.record_entry_time(segment, entries[last - index.first])
 
-    def note_entry(self, segment: int, entry: Entry) -> None:
+    def record_entry_time(self, segment: int, entry: Entry) -> None:
         """Records that the segment is no older than this entry."""
         self._written_ms[segment] = max(stamp_ms(entry.stamp), self._written_ms.get(segment, 0))
 
@@ -52,7 +52,7 @@ class LogSpace:
         if self._sizes and self._sizes[newest := max(self._sizes)] > 2 * size:
             self._appender.seal(newest)
 
-    def note_written(self, last: Position) -> None:
+    def record_written(self, last: Position) -> None:
         """Records the last frame of a durable write."""
         end, size = last.offset + last.length, self._policy.allocate_bytes
         self._sizes[last.segment] = max(end, self._sizes.get(last.segment, size))

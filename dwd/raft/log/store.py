@@ -85,7 +85,7 @@ class RaftLog:
         self._segments = opened.segments
         self._space = LogSpace(opened.policy, opened.appender, opened.sizes, options.budget_bytes)
         for group, index in opened.indexes.items():
-            self._space.note_recovered(index, opened.logs[group].entries)
+            self._space.record_recovered_ages(index, opened.logs[group].entries)
         self.before_compact: Callable[[], Awaitable[object]] | None = None
         """Awaited before entries are discarded, so that another reader of the log can catch up."""
         self._ticket = 0
@@ -144,7 +144,7 @@ class RaftLog:
 
     async def read(self, group: GroupId, first: LogIndex, last: LogIndex, bytes_max: int) -> tuple[Entry, ...]:
         index = self._groups.get(group)
-        recent_first = self._recent.first(group)
+        recent_first = self._recent.first_cached_index(group)
         if recent_first is not None and first >= recent_first:
             return _limit_bytes(self._recent.slice(group, first, last), bytes_max, first)
         if index is None or first < index.first or first > index.last:
@@ -214,7 +214,7 @@ class RaftLog:
                 self._recovered.pop(group, None)
                 self._remove_unneeded()
 
-        self._recent.forget(group)
+        self._recent.evict_group(group)
         note = LogNote(changes=(Removal(group=group),))
         _ = await self._writer.submit([dropped_frame(group, index.replica)], note=note, done=on_written)
 
@@ -236,8 +236,8 @@ class RaftLog:
             for write, sizes, index, position in zip(part.writes, part.sizes, indexes, positions, strict=True):
                 _index_write(index, write, sizes, position)
                 if write.entries:
-                    self._space.note_entry(position.segment, write.entries[-1])
-            self._space.note_written(positions[-1])
+                    self._space.record_entry_time(position.segment, write.entries[-1])
+            self._space.record_written(positions[-1])
             self._track_segment(positions[-1].segment)
             self._recent.mark_durable(ticket)
 
@@ -278,13 +278,13 @@ class RaftLog:
             self._recent.append(write.group, write.entries, ticket)
 
     def _evict_group(self, group: GroupId) -> None:
-        self._recent.forget(group)
+        self._recent.evict_group(group)
         self._recovered.pop(group, None)
 
     def _revert_submission(self, part: _Part, indexes: Sequence[GroupIndex]) -> None:
         """Reverts to the durable state after a failed write. All writes queued behind it fail too."""
         for write, index in zip(part.writes, indexes, strict=True):
-            self._recent.forget(write.group)
+            self._recent.evict_group(write.group)
             index.submitted_last = index.last
 
     def _track_segment(self, segment: int) -> None:

@@ -135,7 +135,7 @@ class Epochs:
         await self._execute_order()
         return EpochAction.ACCEPT if epoch == self._record.epoch else EpochAction.REFUSE
 
-    async def prepare(self, order: RecoveryOrder) -> None:
+    async def store_order(self, order: RecoveryOrder) -> None:
         """Stores an order durably. Raises Conflict if its plan starts from a different epoch."""
         async with self._lock:
             record = self._record

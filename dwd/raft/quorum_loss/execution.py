@@ -73,7 +73,7 @@ class Execution:
         async with self._lock:
             if self._epochs.current != order.epoch:
                 self._check_replicas_unchanged(order)
-            await self._epochs.prepare(order)
+            await self._epochs.store_order(order)
 
     async def obey(self) -> None:
         """Executes the stored recovery instructions, if any. Raises DwError, after which the call can be retried."""

@@ -80,7 +80,7 @@ class RaftService:
     def close(self) -> None:
         self._handler = None
 
-    def handler(self) -> TransportHandler:
+    def require_handler(self) -> TransportHandler:
         """Returns the host's handler. Raises Unavailable before the host has started, and after it has stopped."""
         if self._handler is None:
             raise Unavailable("raft.not_running", "Raft has not started on this node yet, or has stopped")
@@ -92,7 +92,7 @@ class RaftService:
         self._check_version(caller, context)
         stream: GrpcServed[bytes] = GrpcServed(context)
         while (encoded := await stream.read()) is not None:
-            handler = self.handler()
+            handler = self.require_handler()
             self._silence.heard.add(caller)
             source, target, epoch, parcels, self._silence.gaps.asked_ms[caller] = decode.frame(encoded)
             if source != caller:
@@ -139,7 +139,7 @@ class RaftService:
         self, request: pb.SnapshotRequest, context: Context
     ) -> AsyncGenerator[pb.SnapshotItem, None]:
         await self.check_epoch(caller_node(context), request.epoch)
-        items = self.handler().serve_snapshot(caller_node(context), decode.snapshot_request(request))
+        items = self.require_handler().serve_snapshot(caller_node(context), decode.snapshot_request(request))
         async with aclosing(items):
             async for item in items:
                 yield encode.snapshot_item(item)
@@ -150,14 +150,14 @@ class _Admin(wire.RaftAdminServicer):
         self._service = service
 
     async def CreateReplica(self, request: pb.CreateReplicaRequest, context: Context) -> pb.CreateReplicaReply:
-        handler = self._service.handler()
+        handler = self._service.require_handler()
         await self._service.check_epoch(caller_node(context), request.epoch)
         self._service.introduce({NodeId(node): address for node, address in request.addresses.items()})
         await handler.prepare_replica(GroupId(request.group), ReplicaId(request.replica), witness=request.witness)
         return pb.CreateReplicaReply()
 
     async def DropReplica(self, request: pb.DropReplicaRequest, context: Context) -> pb.DropReplicaReply:
-        handler = self._service.handler()
+        handler = self._service.require_handler()
         await self._service.check_epoch(caller_node(context), request.epoch)
         await handler.drop_replica(GroupId(request.group), ReplicaId(request.replica))
         return pb.DropReplicaReply()

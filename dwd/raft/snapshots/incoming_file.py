@@ -57,7 +57,7 @@ class IncomingFile:
         finally:
             file.close()
 
-    def hashes(self, offset: int) -> bytes:
+    def hash_range(self, offset: int) -> bytes:
         """Returns the hashes of the existing pages in the range that starts at `offset`."""
         return hash_extent(self.path, Extent(offset=offset, length=min(RANGE_BYTES, self._filled - offset)))
 

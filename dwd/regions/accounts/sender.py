@@ -76,7 +76,7 @@ class AccountSender:
             start_rounds(peers, self._sync_region, self._tasks, name=self.name, due_by=self._clock.monotonic())
         return Progress.IDLE
 
-    async def is_equal(self, region: Region, *, deadline: float) -> bool:
+    async def has_same_accounts(self, region: Region, *, deadline: float) -> bool:
         """Returns whether `region` has the same accounts as the local region. Raises DwError if it does not answer."""
         own = await self._meta.read(SumAccounts(), deadline=deadline)
         return own.digest == (await self._links.ask(region, OfferAccounts(), deadline=deadline)).digest

@@ -19,7 +19,7 @@ from dwd.base.regions import FederationConfig
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.objects.core.headers import decode_headers
 from dwd.objects.notifications.webhook import HttpPoster, Webhook
-from dwd.regions.conflicts.inbox import format_conflict_id, read_side
+from dwd.regions.conflicts.inbox import format_conflict_id, read_conflict_version
 from dwd.regions.conflicts.resolution import OpenConflict
 from dwd.regions.conflicts.strategies import SIDE_BYTES_MAX, writer_of
 
@@ -57,7 +57,7 @@ async def merge_with_hook(
     bodies: list[bytes] = []
 
     async def describe_version(register: Register, row: ObjectRow) -> dict[str, object]:
-        data = await read_side(case.context, case.row, row, SIDE_BYTES_MAX, deadline=deadline)
+        data = await read_conflict_version(case.context, case.row, row, SIDE_BYTES_MAX, deadline=deadline)
         bodies.append(data)
         headers = decode_headers(row.headers)
         return {

@@ -22,7 +22,7 @@ from dwd.meta.core.shard.replication.conflict_commands import (
     CountConflicts,
     GetDecisions,
 )
-from dwd.meta.core.shard.replication.conflict_resolution import make_changed_error, no_such_conflict
+from dwd.meta.core.shard.replication.conflict_resolution import make_changed_error, make_no_conflict_error
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.objects.at_rest import Unsealer
 from dwd.objects.context import Context
@@ -47,7 +47,7 @@ def parse_conflict_id(text: str) -> Stamp:
     return Stamp(int(text, 16))
 
 
-async def counts(meta: MetaClient, *, deadline: float) -> list[ConflictCount]:
+async def read_conflict_counts(meta: MetaClient, *, deadline: float) -> list[ConflictCount]:
     """Returns the open conflict counts of the buckets that have any, sorted by name."""
     records, sizes = Counter[str](), Counter[str]()
     for group in meta.shards():
@@ -57,7 +57,7 @@ async def counts(meta: MetaClient, *, deadline: float) -> list[ConflictCount]:
     return [ConflictCount(bucket=bucket, records=records[bucket], bytes=sizes[bucket]) for bucket in sorted(records)]
 
 
-async def page(meta: MetaClient, query: ConflictsPage, *, deadline: float) -> ConflictsAnswer:
+async def read_conflicts_page(meta: MetaClient, query: ConflictsPage, *, deadline: float) -> ConflictsAnswer:
     """Returns a page of conflict records, merged from all shards that hold the bucket."""
     pages = [await meta.read_group(group, query, deadline=deadline) for group in meta.holders(query.bucket)]
     records = sorted(
@@ -78,14 +78,14 @@ async def find(meta: MetaClient, bucket: str, key: str, dot: Stamp | None, *, de
     answer = await meta.read_key(bucket, key, query, deadline=deadline)
     matches = [record for record in answer.records if record.key == key and dot in {None, record.loser.dot}]
     if not matches:
-        raise no_such_conflict(bucket)
+        raise make_no_conflict_error(bucket)
     if len(matches) > 1:
         hint = f"pass --id; run `dwctl geo conflict list {bucket}` to list the IDs"
         raise InvalidArgument("geo.several_conflicts", "the key has several conflicts", hint=hint)
     return matches[0]
 
 
-async def decisions(meta: MetaClient, bucket: str, *, deadline: float) -> list[ConflictDecision]:
+async def read_decisions(meta: MetaClient, bucket: str, *, deadline: float) -> list[ConflictDecision]:
     """Returns this region's recent conflict resolutions, newest first."""
     recent: list[ConflictDecision] = []
     for group in meta.holders(bucket):
@@ -107,7 +107,9 @@ def create_decryptor(context: Context, row: BucketRow, side: ObjectRow) -> Unsea
     return Unsealer(context.keys, row, side.key, side.sealing, b"")
 
 
-async def open_side(context: Context, row: BucketRow, side: ObjectRow, length: int, *, deadline: float) -> Reader:
+async def open_conflict_version(
+    context: Context, row: BucketRow, side: ObjectRow, length: int, *, deadline: float
+) -> Reader:
     """Opens a reader for the first `length` bytes of one conflicting version.
 
     Raises Conflict if the version has changed, and the errors of `create_decryptor`.
@@ -120,8 +122,10 @@ async def open_side(context: Context, row: BucketRow, side: ObjectRow, length: i
     return Reader(context, side, answer, ByteRange(start=0, end=end), unsealer)
 
 
-async def read_side(context: Context, row: BucketRow, side: ObjectRow, length: int, *, deadline: float) -> bytes:
-    """Reads the first `length` bytes of one version. Raises the same errors as `open_side`."""
-    reader = await open_side(context, row, side, length, deadline=deadline)
+async def read_conflict_version(
+    context: Context, row: BucketRow, side: ObjectRow, length: int, *, deadline: float
+) -> bytes:
+    """Reads the first `length` bytes of one version. Raises the same errors as `open_conflict_version`."""
+    reader = await open_conflict_version(context, row, side, length, deadline=deadline)
     async with aclosing(reader.chunks()) as chunks:
         return b"".join([bytes(chunk) async for chunk in chunks])

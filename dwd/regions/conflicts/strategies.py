@@ -44,7 +44,11 @@ class Plan:
 def resolver_region(charter: FederationConfig, settings: Replication) -> Region | None:
     """Returns the single region that applies the strategy: the oldest active region that stores the whole bucket."""
     return next(
-        (region for region in charter.regions if region.state is RegionState.ACTIVE and settings.holds_all(region)),
+        (
+            region
+            for region in charter.regions
+            if region.state is RegionState.ACTIVE and settings.is_full_replica(region)
+        ),
         None,
     )
 

@@ -146,7 +146,7 @@ class Resolver:
                 return
             if len(self._failed) >= FAILED_MAX:
                 del self._failed[next(iter(self._failed))]
-            pause_ms = backoff.doubled(pause_ms, RETRY_MS_MIN, RETRY_MS_MAX)
+            pause_ms = backoff.double_pause(pause_ms, RETRY_MS_MIN, RETRY_MS_MAX)
             self._failed[name] = (self._clock.unix_ms() + pause_ms, pause_ms)
             if error.retryable:
                 raise

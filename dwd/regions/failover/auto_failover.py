@@ -58,7 +58,7 @@ class AutoFailover:
         status = await parts.gate.fetch_status(config, federation.own, target, without_accounts=True)
         risk = transitions.measure_data_loss(record, status.arrears, parts.clock.unix_ms())
         if (await parts.meta.read(GetTopology(), deadline=parts.soon())).setting(SENT_UNCOUNTED) != record.name:
-            await parts.change(lambda newest: transitions.record_data_loss(newest, record.name, risk))
+            await parts.change_config(lambda newest: transitions.record_data_loss(newest, record.name, risk))
 
     async def _readmit_if_synced(self, federation: Federation) -> None:
         """Reopens this fenced region once the replication backlogs are empty and the Merkle trees match.
@@ -80,7 +80,7 @@ class AutoFailover:
             proof = self._proofs.setdefault(peer.number, SyncCheck(since_unix_ms=parts.clock.unix_ms()))
             settled = settled and await parts.anti_entropy.advance_sync_check(own, peer, proof)
         if settled and not await self._has_refused_changes(federation, peers):
-            await parts.change(lambda config: transitions.readmit(config, own, parts.clock.unix_ms()))
+            await parts.change_config(lambda config: transitions.readmit(config, own, parts.clock.unix_ms()))
 
     async def _has_refused_changes(self, federation: Federation, peers: list[Region]) -> bool:
         """Returns whether rejected changes, including dead letters that were just requeued, prevent reopening.
@@ -113,5 +113,5 @@ class AutoFailover:
             due = transitions.may_auto_fail_over(charter, now) and charter.region_by_number(lost.number) == lost
             return transitions.fence(charter, record) if due else charter
 
-        if transitions.record_of(await self._parts.change(fence_if_due), record.name) is not None:
-            await self._parts.finish(record.name)
+        if transitions.record_of(await self._parts.change_config(fence_if_due), record.name) is not None:
+            await self._parts.finish_failover(record.name)

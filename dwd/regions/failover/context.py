@@ -55,12 +55,14 @@ class FailoverContext:
 
     async def read_config(self) -> FederationConfig:
         """Returns the newest federation config that this region has."""
-        return (await self.paxos.federation(deadline=self.soon())).charter
+        return (await self.paxos.read_federation(deadline=self.soon())).charter
 
     async def read_health_matrix(self) -> Matrix:
         """Returns this region's view of the health of all regions."""
         deadline = self.soon()
-        return Matrix(await self.paxos.federation(deadline=deadline), await self.prober.read_reports(deadline=deadline))
+        return Matrix(
+            await self.paxos.read_federation(deadline=deadline), await self.prober.read_reports(deadline=deadline)
+        )
 
     async def describe_readiness(self, source: Region, target: Region, *, is_lost: bool = False) -> list[str]:
         """Returns the readiness findings as text.
@@ -69,13 +71,13 @@ class FailoverContext:
         """
         return await self.readiness.describe(source, target, is_lost=is_lost) if self.readiness else []
 
-    async def change(
+    async def change_config(
         self, amend: Callable[[FederationConfig], FederationConfig], *, without: int = 0
     ) -> FederationConfig:
         """Changes the federation config."""
         return await self.paxos.change(amend, without=without, deadline=self.soon())
 
-    async def finish(self, name: str, *, without: int = 0) -> Failover:
+    async def finish_failover(self, name: str, *, without: int = 0) -> Failover:
         """Makes a failover take effect in the regions that it opens for writes.
 
         Returns the failover's record, with the measured RTO.
@@ -88,7 +90,7 @@ class FailoverContext:
             with suppress(Unavailable, DeadlineExceeded):  # it has no clients, and opens once it learns the config
                 await self.gate.fetch_status(config, source)
         now = self.clock.unix_ms()
-        config = await self.change(lambda newest: transitions.record_rto(newest, name, now), without=without)
+        config = await self.change_config(lambda newest: transitions.record_rto(newest, name, now), without=without)
         record = transitions.require_not_canceled(config, name)
         _RTO.record((record.rto_ms or 0) / 1000, manner=record.manner.value)
         _log.warning(
@@ -107,7 +109,7 @@ class FailoverContext:
         other regions. Raises Unavailable if the regions that did not receive the config are enough to renew the lease.
         Otherwise it waits for the lease to expire.
         """
-        federation = await self.paxos.federation(deadline=self.soon())
+        federation = await self.paxos.read_federation(deadline=self.soon())
         unaware: list[str] = []
 
         async def notify(region: Region) -> None:
@@ -118,9 +120,9 @@ class FailoverContext:
             except DwError:
                 unaware.append(region.name)
 
-        others = [region for region in federation.others() if region.number != fenced.number]
+        others = [region for region in federation.other_regions() if region.number != fenced.number]
         await for_each_concurrent(others, notify, at_once=len(others))
-        if is_majority(len(unaware), len(federation.others())):
+        if is_majority(len(unaware), len(federation.other_regions())):
             message = f"these regions may still renew the lease of {fenced.name}: {', '.join(sorted(unaware))}"
             raise Unavailable("failover.lease_renewable", message, hint="see `dwctl region health`")
         await asyncio.sleep((lease_ms + isolation.CLOCKS_APART_MS) / 1000)

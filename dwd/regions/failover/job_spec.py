@@ -56,7 +56,7 @@ def spec_of(job: RunningJob) -> FailoverSpec:
 
 async def new_record(parts: FailoverContext, job: RunningJob, manner: FailoverKind) -> Failover:
     """Builds the job's failover record, with the current time as its start."""
-    own = (await parts.paxos.federation(deadline=parts.soon())).own
+    own = (await parts.paxos.read_federation(deadline=parts.soon())).own
     row = (await parts.meta.read(GetJob(job=job.id), deadline=parts.soon())).job
     name, by = f"{own.name}/{job_name(job.id)}", "" if row is None else row.asked_by
     return spec_of(job).build_record(
@@ -76,7 +76,7 @@ def parse_region_argument(charter: FederationConfig, arguments: Mapping[str, str
     return charter.region_by_name(arguments[REGION])
 
 
-def target_for(matrix: Matrix, source: Region, arguments: Mapping[str, str]) -> Region:
+def choose_target(matrix: Matrix, source: Region, arguments: Mapping[str, str]) -> Region:
     """Returns the requested target, or else the best one. Raises InvalidArgument, NotFound or SafetyRefused."""
     target = (
         matrix.federation.charter.region_by_name(arguments[TO])
@@ -143,7 +143,7 @@ async def check_majority(parts: FailoverContext, lost: Region, *, force: bool) -
     matrix = await parts.read_health_matrix()
     if matrix.classify_partition() is not Partition.SPLIT or lost.name not in matrix.list_unreachable():
         try:
-            await parts.change(lambda config: config)
+            await parts.change_config(lambda config: config)
         except Unavailable as error:
             if error.code != "federation.no_quorum" or len(matrix.names) % 2:  # one voter less would not help then
                 raise

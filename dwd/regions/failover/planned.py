@@ -92,27 +92,27 @@ class PlannedKind:
         if job.step_name == CATCH_UP:
             await self._wait_for_low_lag(job, record)
         elif job.step_name == STOP:
-            await self._parts.change(lambda config: transitions.begin(config, record))
+            await self._parts.change_config(lambda config: transitions.begin(config, record))
         elif job.step_name == DELIVER:
             await self._wait_for_zero_lag(job, record.name)
         else:
-            await self._parts.change(lambda config: transitions.switch(config, record.name))
+            await self._parts.change_config(lambda config: transitions.switch_clients(config, record.name))
 
     async def verify(self, job: RunningJob) -> None:
-        record = await self._parts.finish((await job_spec.new_record(self._parts, job, self._manner)).name)
+        record = await self._parts.finish_failover((await job_spec.new_record(self._parts, job, self._manner)).name)
         afterwards = self._describe_outcome(await self._parts.read_config(), record)
         job.conclude(f"{afterwards}; RTO {format_duration((record.rto_ms or 0) / 1000)}, RPO 0")
 
     async def cancelled(self, job: RunningJob) -> None:
         """Cancels the failover and reopens the source, unless the clients have already been switched."""
         record = await job_spec.new_record(self._parts, job, self._manner)
-        await self._parts.change(lambda config: transitions.cancel(config, record))
+        await self._parts.change_config(lambda config: transitions.cancel(config, record))
 
     def _choose_regions(self, matrix: Matrix, arguments: Mapping[str, str]) -> tuple[Region, Region]:
         config = matrix.federation.charter
         if self._manner is not FailoverKind.BACK:
             source = job_spec.parse_region_argument(config, arguments, TO, REASON)
-            return source, job_spec.target_for(matrix, source, arguments)
+            return source, job_spec.choose_target(matrix, source, arguments)
         target = job_spec.parse_region_argument(config, arguments, REASON)
         if not target.successor:
             message = f"the clients of {target.name} have not been failed over"

@@ -32,7 +32,7 @@ from dwd.regions.failover.core.inventory import Direction, Finding, Inventory, l
 from dwd.regions.failover.core.reports import Arrears
 from dwd.regions.failover.messages import AskInventory, EncodedInventory
 from dwd.regions.membership.ports import UNKNOWN_METHOD, Links
-from dwd.regions.replication.shard_config import readable_replication
+from dwd.regions.replication.shard_config import try_get_replication
 from dwd.runtime.concurrency import map_concurrent
 from dwd.runtime.observability.metrics import Audience, Reading, gauge
 from dwd.runtime.worker import Progress
@@ -234,13 +234,15 @@ class ReadinessMonitor:
 
     def _is_shared(self, direction: Direction, bucket: str) -> bool:
         view = self._meta.view
-        settings = readable_replication(view, bucket) if view.bucket(bucket) else None
-        return settings is not None and settings.holds(direction.source) and settings.holds(direction.target)
+        settings = try_get_replication(view, bucket) if view.bucket(bucket) else None
+        return (
+            settings is not None and settings.is_stored_in(direction.source) and settings.is_stored_in(direction.target)
+        )
 
     def _list_unreplicated_buckets(self, direction: Direction) -> Iterator[str]:
         for bucket in self._meta.view.buckets_with(REPLICATION):
-            settings = readable_replication(self._meta.view, bucket)
-            if settings and settings.holds(direction.source) and not settings.holds_all(direction.target):
+            settings = try_get_replication(self._meta.view, bucket)
+            if settings and settings.is_stored_in(direction.source) and not settings.is_full_replica(direction.target):
                 yield bucket
 
     def _read_gauge(self) -> Reading:

@@ -20,7 +20,7 @@ from dwd.base.regions import Federation, Region, RegionState
 from dwd.meta.client import MetaClient
 from dwd.meta.codec import decode_value, encode_value
 from dwd.meta.core.control.replication.commands import GetCharter, GetOutlook, KeepOutlook
-from dwd.meta.core.control.replication.federation_config import federation_of
+from dwd.meta.core.control.replication.federation_config import decode_federation
 from dwd.regions.failover import isolation
 from dwd.regions.failover.core.health_matrix import Matrix
 from dwd.regions.failover.core.phi import Detector
@@ -137,7 +137,7 @@ class RegionProber:
         return Progress.IDLE
 
     async def _probe_regions(self, federation: Federation) -> Outlook:
-        own, others = federation.own.number, federation.others()
+        own, others = federation.own.number, federation.other_regions()
         reports = {entry.region: entry for entry in self._seen.reports}
         observations: dict[RegionId, Observation] = {}
         began_unix_ms, lease_ms = self._clock.unix_ms(), self._lease_ms(federation)
@@ -214,7 +214,7 @@ class RegionProber:
 
     async def _serve_probe(self, asker: Region, probe: Probe) -> Outlook:
         if probe.epoch and (
-            newest := federation_of(await self._meta.read(GetCharter(), deadline=self._new_deadline()))
+            newest := decode_federation(await self._meta.read(GetCharter(), deadline=self._new_deadline()))
         ):
             require_admitted(newest.charter.region_by_number(asker.number), probe.epoch, Askers.MEMBERS)
         outlook, federation = await self.read_reports(deadline=self._new_deadline()), self._meta.view.federation()

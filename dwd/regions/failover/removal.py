@@ -28,7 +28,7 @@ class RegionRemoveKind:
         self._parts = parts
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
-        federation = await self._parts.paxos.federation(deadline=self._parts.soon())
+        federation = await self._parts.paxos.read_federation(deadline=self._parts.soon())
         region = job_spec.parse_region_argument(federation.charter, arguments)
         if region == federation.own:
             raise Conflict(
@@ -62,7 +62,7 @@ class RegionRemoveKind:
                 raise Unavailable("failover.charter_changed", "the regions have changed since the plan was created")
             return transitions.remove(charter, spec.source)
 
-        await self._parts.change(remove_region, without=spec.without)
+        await self._parts.change_config(remove_region, without=spec.without)
 
     async def verify(self, job: RunningJob) -> None:
         region = (await self._parts.read_config()).region_by_number(job_spec.spec_of(job).source)

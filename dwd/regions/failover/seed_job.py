@@ -20,7 +20,7 @@ from dwd.regions.failover import job_spec
 from dwd.regions.failover.context import FailoverContext
 from dwd.regions.failover.core import transitions
 from dwd.regions.replication.anti_entropy import SyncCheck
-from dwd.regions.replication.shard_config import readable_replication
+from dwd.regions.replication.shard_config import try_get_replication
 
 SEED, CATCH_UP, SERVE = STEPS = ("seed", "catch up", "serve")
 AT_ONCE = {"serve": "now"}
@@ -74,7 +74,7 @@ class SeedKind:
             await self._wait_until_in_sync(job, self._parts.clock.unix_ms())
         else:
             own = (await self._read_federation()).own
-            await self._parts.change(lambda charter: transitions.mark_seeded(charter, own.number))
+            await self._parts.change_config(lambda charter: transitions.mark_seeded(charter, own.number))
 
     async def verify(self, job: RunningJob) -> None:
         federation = await self._read_federation()
@@ -142,13 +142,13 @@ class SeedKind:
         """Returns a bucket whose reads would still fail without the other regions, or an empty string."""
         view = self._parts.meta.view
         for row in view.buckets() if own.seeding else ():
-            settings = readable_replication(view, row.name)
+            settings = try_get_replication(view, row.name)
             if settings is not None and open_seeding(view, own, settings, row.name):
                 return row.name
         return ""
 
     async def _read_federation(self) -> Federation:
-        federation = await self._parts.paxos.federation(deadline=self._parts.soon())
+        federation = await self._parts.paxos.read_federation(deadline=self._parts.soon())
         if federation.own.state is RegionState.REMOVED:
             message = f"region {federation.own.name} was removed from the federation"
             raise Conflict("federation.removed", message, hint="stop it, or see `dwctl region secede`")

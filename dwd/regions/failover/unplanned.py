@@ -34,7 +34,7 @@ class FenceKind:
         matrix = await self._parts.read_health_matrix()
         charter = matrix.federation.charter
         source = job_spec.parse_region_argument(charter, arguments, TO, REASON)
-        target = job_spec.target_for(matrix, source, arguments)
+        target = job_spec.choose_target(matrix, source, arguments)
         spec = FailoverSpec(
             source=source.number, target=target.number, forced=target.seeding or not target.takes_writes
         )
@@ -82,13 +82,13 @@ class FenceKind:
         source, target = map(matrix.federation.charter.region_by_number, (spec.source, spec.target))
         record = await job_spec.new_record(self._parts, job, FailoverKind.UNPLANNED)
         record = replace(record, silent_ms=matrix.silent_ms(source), risk=matrix.estimate_data_loss(source, target))
-        await self._parts.change(
+        await self._parts.change_config(
             lambda charter: transitions.fence(charter, record, opening=spec.forced), without=spec.without
         )
 
     async def verify(self, job: RunningJob) -> None:
         name = (await job_spec.new_record(self._parts, job, FailoverKind.UNPLANNED)).name
-        record = await self._parts.finish(name, without=job_spec.spec_of(job).without)
+        record = await self._parts.finish_failover(name, without=job_spec.spec_of(job).without)
         matrix = await self._parts.read_health_matrix()
         source = matrix.federation.charter.region_by_number(record.source)
         if lease_ms := matrix.lease_ms(source):
@@ -101,7 +101,7 @@ class FenceKind:
     async def cancelled(self, job: RunningJob) -> None:
         """Records the cancellation. A region that is already fenced stays fenced until it has caught up."""
         record = await job_spec.new_record(self._parts, job, FailoverKind.UNPLANNED)
-        await self._parts.change(
+        await self._parts.change_config(
             lambda charter: transitions.cancel(charter, record), without=job_spec.spec_of(job).without
         )
 

@@ -20,9 +20,9 @@ from dwd.regions.failover.core.reports import total_backlog
 from dwd.regions.failover.messages import AskStanding, RegionStanding
 from dwd.regions.membership.config_paxos import ConfigPaxos
 from dwd.regions.membership.ports import Links
-from dwd.regions.replication.lag import backlogs
+from dwd.regions.replication.lag import read_backlogs
 from dwd.regions.replication.rollback.watermarks import Watermarks
-from dwd.regions.replication.shard_config import buckets_only_in, shares_of
+from dwd.regions.replication.shard_config import buckets_only_in, read_replication_states
 from dwd.regions.replication.throttle import Throttle
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.worker import Progress
@@ -105,7 +105,7 @@ class WriteGate:
             return error.message
         return ""
 
-    async def pending_senders(self, bucket: str, mark: int) -> list[str]:
+    async def find_pending_senders(self, bucket: str, mark: int) -> list[str]:
         """Returns the bucket's other regions that do not answer, or still have changes to send here.
 
         Only changes up to the timestamp `mark` count. If it is 0, all changes count.
@@ -125,7 +125,7 @@ class WriteGate:
                 pass  # a region that refuses has proven as little as a silent one
             pending.append(peer.name)
 
-        if peers := list(filter(self._meta.view.replication(bucket).holds, federation.peers())):
+        if peers := list(filter(self._meta.view.replication(bucket).is_stored_in, federation.peers())):
             await for_each_concurrent(peers, check_peer, at_once=len(peers))
         return sorted(pending)
 
@@ -135,7 +135,7 @@ class WriteGate:
         If a newer config is already known, that config is applied instead. Returns the federation that was applied.
         """
         await self._paxos.learn(charter, teller=teller, deadline=self._new_deadline())
-        federation = await self._paxos.federation(deadline=self._new_deadline())
+        federation = await self._paxos.read_federation(deadline=self._new_deadline())
         await self._update_gates(federation, list(self._meta.shards()))
         return federation
 
@@ -150,7 +150,7 @@ class WriteGate:
         federation = await self.apply_config(request.charter, asker)
         towards = [federation.charter.region_by_number(number) for number in request.towards]
         mark = request.mark or await self._read_high_watermark(deadline)
-        all_backlogs = await backlogs(
+        all_backlogs = await read_backlogs(
             self._meta, bucket=request.bucket, without_parked=request.without_parked, deadline=deadline
         )
         pending = [
@@ -164,7 +164,7 @@ class WriteGate:
             names = {account.name for account in unsettled}
             pending = [backlog for backlog in pending if backlog.bucket not in names]
         compared = [] if request.without_accounts else towards
-        equal = [await self._accounts.is_equal(region, deadline=deadline) for region in compared]
+        equal = [await self._accounts.has_same_accounts(region, deadline=deadline) for region in compared]
         view = self._meta.view
         stranded = buckets_only_in(view, federation.own, but_not=towards)
         clashing = sorted({row.name for row in unsettled if row.notes.values(LIVE) and view.shared_bucket_id(row.name)})
@@ -178,7 +178,9 @@ class WriteGate:
         )
 
     async def _read_high_watermark(self, deadline: float) -> int:
-        shares = {group: await shares_of(self._meta, group, deadline=deadline) for group in self._meta.shards()}
+        shares = {
+            group: await read_replication_states(self._meta, group, deadline=deadline) for group in self._meta.shards()
+        }
         await self._meta.refresh_view(deadline=deadline)  # the view then has every bucket with a write
         mark = 0
         for row in self._meta.view.buckets():

@@ -14,7 +14,7 @@ from dwd.base.ids import CONTROL_GROUP, RegionId
 from dwd.base.regions import Federation, FederationConfig, Region, RegionState
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.queries import GetTopology, Topology
-from dwd.net.pki.trust import bundle_of
+from dwd.net.pki.trust import build_ca_bundle
 from dwd.regions.membership.config_paxos import STEP_SECONDS, ConfigPaxos
 from dwd.regions.membership.core.config_changes import with_region
 from dwd.runtime.concurrency import for_each_concurrent
@@ -58,7 +58,7 @@ class ConfigGossip:
                 results[region.name] = error
                 self.silences[region.number] += 1
 
-        await for_each_concurrent(federation.others(), gossip_with, at_once=len(federation.others()))
+        await for_each_concurrent(federation.other_regions(), gossip_with, at_once=len(federation.other_regions()))
         return results
 
     async def publish_authorities(self) -> tuple[str, ...]:
@@ -79,7 +79,7 @@ class ConfigGossip:
             )
 
         await self._paxos.change(set_authorities, deadline=deadline)
-        return await self._paxos.federation(deadline=deadline)
+        return await self._paxos.read_federation(deadline=deadline)
 
     def _federation_if_member(self) -> Federation | None:
         federation = self._meta.view.federation()
@@ -88,4 +88,4 @@ class ConfigGossip:
 
 def format_ca_bundle(topology: Topology) -> str:
     """Returns a cluster's certificate authorities as the federation config lists them."""
-    return bundle_of(sorted(topology.authorities())).decode()
+    return build_ca_bundle(sorted(topology.authorities())).decode()

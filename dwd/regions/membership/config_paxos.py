@@ -23,7 +23,7 @@ from dwd.base.errors import Conflict, DwError, NotFound, PermissionDenied, Unava
 from dwd.base.regions import Federation, FederationConfig, Region, RegionState
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.replication.commands import CharterRow, GetCharter, LearnCharter, VoteOnCharter
-from dwd.meta.core.control.replication.federation_config import decode_charter, encode_charter, federation_of
+from dwd.meta.core.control.replication.federation_config import decode_charter, decode_federation, encode_charter
 from dwd.regions.membership.core.config_changes import secede
 from dwd.regions.membership.core.data_regions import UNVOUCHED, make_next_revision, regions_digest, witness_only_error
 from dwd.regions.membership.messages import Ballot, CharterNews, Greeting
@@ -50,9 +50,9 @@ class ConfigPaxos:
         links.serve(Ballot, self._vote)
         links.serve(Greeting, self._handle_greeting)
 
-    async def federation(self, *, deadline: float) -> Federation:
+    async def read_federation(self, *, deadline: float) -> Federation:
         """Returns the federation from the control group. Raises NotFound federation.none."""
-        federation = federation_of(await self._meta.read(GetCharter(), deadline=deadline))
+        federation = decode_federation(await self._meta.read(GetCharter(), deadline=deadline))
         if federation is None:
             raise NotFound(
                 "federation.none",
@@ -77,7 +77,7 @@ class ConfigPaxos:
         """
         highest = 0
         while True:
-            federation = await self.federation(deadline=deadline)
+            federation = await self.read_federation(deadline=deadline)
             if federation.own.state is RegionState.REMOVED:
                 raise PermissionDenied("federation.removed", f"region {federation.own.name} has left the federation")
             base = federation.charter
@@ -139,7 +139,7 @@ class ConfigPaxos:
     async def secede(self, *, deadline: float) -> Federation:
         """Detaches this removed region into its own federation. Raises as `config_changes.secede` does."""
         while True:
-            known = await self.federation(deadline=deadline)
+            known = await self.read_federation(deadline=deadline)
             standalone = secede(known)
             if standalone == known.charter:
                 return known
@@ -174,7 +174,7 @@ class ConfigPaxos:
             replaces=replaces,
         )
         await self._meta.control(command, deadline=deadline)
-        return await self.federation(deadline=deadline)
+        return await self.read_federation(deadline=deadline)
 
     async def _check_witness_report(
         self, sender: Region, configs: tuple[bytes, ...], *vouched: str, deadline: float
@@ -237,7 +237,7 @@ class ConfigPaxos:
             with suppress(DwError):
                 await self._links.ask(region, greeting, deadline=self._clock.monotonic() + TELL_SECONDS)
 
-        await for_each_concurrent(federation.others(), notify, at_once=len(federation.others()))
+        await for_each_concurrent(federation.other_regions(), notify, at_once=len(federation.other_regions()))
 
     async def _vote(self, proposer: Region, ballot: Ballot) -> CharterRow:
         deadline, revision = self._new_deadline(), decode_charter(ballot.charter).revision
@@ -253,7 +253,7 @@ class ConfigPaxos:
     async def _handle_greeting(self, sender: Region, greeting: Greeting) -> CharterNews:
         if greeting.charter and sender.state is not RegionState.REMOVED:
             await self.learn(greeting.charter, teller=sender, deadline=self._new_deadline())
-        charter = (self._meta.view.federation() or await self.federation(deadline=self._new_deadline())).charter
+        charter = (self._meta.view.federation() or await self.read_federation(deadline=self._new_deadline())).charter
         newer = charter.revision > greeting.revision
         return CharterNews(revision=charter.revision, charter=encode_charter(charter) if newer else b"")
 

@@ -19,7 +19,7 @@ from dwd.meta.core.control.replication.federation_config import encode_charter
 from dwd.meta.core.control.replication.schema import VERSION
 from dwd.net.pki.peers import check_cluster_id
 from dwd.net.pki.tokens import decode_token
-from dwd.net.pki.trust import authorities_of
+from dwd.net.pki.trust import parse_ca_bundle
 from dwd.regions.membership.config_gossip import CHANGE_SECONDS, format_ca_bundle
 from dwd.regions.membership.config_paxos import ConfigPaxos
 from dwd.regions.membership.core import config_changes
@@ -63,7 +63,7 @@ class Enrolment:
         token, authorities = decode_token(text, clock=self.clock), await self._read_authorities(deadline)
         known = self.meta.view.federation()
         if known is not None:
-            if all(region.cluster != token.cluster_id for region in known.others()):
+            if all(region.cluster != token.cluster_id for region in known.other_regions()):
                 raise _already_member_error(known)
             return known
         buckets = (await self.meta.read(ListBuckets(limit=1), deadline=deadline)).buckets
@@ -80,8 +80,8 @@ class Enrolment:
         """
         deadline = self.clock.monotonic() + CHANGE_SECONDS
         check_cluster_id(application.cluster)
-        authorities_of(application.authorities.encode())
-        charter = (await self.paxos.federation(deadline=deadline)).charter
+        parse_ca_bundle(application.authorities.encode())
+        charter = (await self.paxos.read_federation(deadline=deadline)).charter
         if application.has_buckets and any(invite.token == token and invite.witness for invite in charter.invitations):
             raise SafetyRefused(
                 "federation.witness_has_buckets",

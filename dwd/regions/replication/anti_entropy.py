@@ -23,7 +23,7 @@ from dwd.meta.core.control.replication.commands import SumAccounts
 from dwd.regions.membership.ports import Links
 from dwd.regions.replication.comparison import BucketDiff, Cause, Comparison
 from dwd.regions.replication.object_replicator import LOCAL_SECONDS
-from dwd.regions.replication.shard_config import readable_replication
+from dwd.regions.replication.shard_config import try_get_replication
 from dwd.regions.replication.tree import Trees
 from dwd.runtime.worker import Progress
 
@@ -102,8 +102,8 @@ class AntiEntropy:
         view, pause_at = self._meta.view, self._clock.monotonic() + SLICE_SECONDS
         results: list[BucketDiff] = []
         for name in [bucket] if bucket else [row.name for row in view.buckets()]:
-            settings = readable_replication(view, name)
-            if name < start.bucket or (settings is not None and not all(map(settings.holds, (own, other)))):
+            settings = try_get_replication(view, name)
+            if name < start.bucket or (settings is not None and not all(map(settings.is_stored_in, (own, other)))):
                 continue
             lines = sum(1 + len(result.examples) for result in results)
             if results and (lines >= SLICE_LINES_MAX or self._clock.monotonic() >= pause_at):
@@ -155,7 +155,7 @@ class AntiEntropy:
                 proof.flaw = f"bucket {diff.bucket} differs from its copy in {other.name}"
         proof.at, proof.holds = resume_at or Bookmark(), resume_at is None and not proof.flaw
         if resume_at is None and proof.flaw:
-            proof.pause_seconds = backoff.doubled(proof.pause_seconds, PROOF_PAUSE_SECONDS_MIN, AGAIN_SECONDS)
+            proof.pause_seconds = backoff.double_pause(proof.pause_seconds, PROOF_PAUSE_SECONDS_MIN, AGAIN_SECONDS)
             proof.due = self._clock.monotonic() + proof.pause_seconds
         return proof.holds
 

@@ -87,7 +87,7 @@ class BucketDiff:
     by_rules: bool = False
     """Whether one region stores only part of the bucket. The roots may then differ, so only the entries count."""
 
-    def note(self, difference: Difference) -> None:
+    def add_difference(self, difference: Difference) -> None:
         """Counts a difference. The first EXAMPLES_MAX differences of each cause are also kept as examples."""
         self.counts[difference.cause] += 1
         if self.counts[difference.cause] <= EXAMPLES_MAX:
@@ -166,7 +166,9 @@ class Comparison:
             *_find_differences(_expected_entries(remote, after, self._oldest_here), after, lacked_here=True),
         ]
         for entry in differences:
-            self.found.note(replace(entry, cause=Cause.UNDER_WAY, relayed=True) if self._is_relayed(entry) else entry)
+            self.found.add_difference(
+                replace(entry, cause=Cause.UNDER_WAY, relayed=True) if self._is_relayed(entry) else entry
+            )
         if self.on_unmatched is not None:
             await self.on_unmatched(
                 [entry for slot, entry in after.items() if slot not in remote or remote[slot].dot != entry.dot]

@@ -28,8 +28,8 @@ from dwd.objects.context import Context
 from dwd.objects.read_through import open_seeding
 from dwd.regions.membership.ports import Ask, Links
 from dwd.regions.replication.object_replicator import LOCAL_SECONDS
-from dwd.regions.replication.receiver import unknown_bucket
-from dwd.regions.replication.shard_config import TOMBSTONE_MS_MIN, find_drop_job, shares_of
+from dwd.regions.replication.receiver import unknown_bucket_error
+from dwd.regions.replication.shard_config import TOMBSTONE_MS_MIN, find_drop_job, read_replication_states
 
 NOT_WHOLE = "geo.not_whole"
 BUCKET_GONE = "geo.bucket_gone"
@@ -153,9 +153,11 @@ class CopyCheck:
         If replication to that region starts again later, it then resends everything.
         """
         require_version(DropCopies(bucket=bucket, copies=()), self._meta.version(CONTROL_GROUP))
-        follows = self._meta.view.replication(bucket).holds(asker)
+        follows = self._meta.view.replication(bucket).is_stored_in(asker)
         for group in self._meta.holders(bucket):
-            share = (await shares_of(self._meta, group, bucket=bucket, deadline=self._new_deadline())).get(bucket)
+            share = (
+                await read_replication_states(self._meta, group, bucket=bucket, deadline=self._new_deadline())
+            ).get(bucket)
             follows = follows or share is None or any(feed.region == asker.number for feed in share.feeds)
         if follows:
             raise Unavailable(
@@ -172,9 +174,9 @@ class CopyCheck:
             if notes.seen and not (notes.values(LIVE) or notes.values(MERGED_INTO)):
                 raise Conflict(BUCKET_GONE, f"bucket {name} was deleted")
         if row is None or row != view.bucket(name) or federation is None or view.shared_bucket_id(name) != identity:
-            raise unknown_bucket(name)
+            raise unknown_bucket_error(name)
         own, settings = federation.own, view.replication(name)
-        if not settings.holds_all(own) or open_seeding(view, own, settings, name) or find_drop_job(view, name):
+        if not settings.is_full_replica(own) or open_seeding(view, own, settings, name) or find_drop_job(view, name):
             raise Conflict(NOT_WHOLE, f"region {own.name} does not have a full copy of bucket {name} yet")
 
     def _new_deadline(self) -> float:

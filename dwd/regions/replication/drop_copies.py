@@ -27,12 +27,12 @@ from dwd.meta.core.shard.replication.rows import Slot
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.jobs.store import JobStore
 from dwd.meta.records import Records
-from dwd.meta.usage import usage
+from dwd.meta.usage import iter_bucket_usage
 from dwd.regions.membership.ports import Links
 from dwd.regions.replication.copies import NOT_WHOLE, AskAboutCopies, Held, build_drop_commands
-from dwd.regions.replication.lag import backlogs
+from dwd.regions.replication.lag import read_backlogs
 from dwd.regions.replication.object_replicator import ASK_SECONDS, LOCAL_SECONDS
-from dwd.regions.replication.shard_config import DROP_COPIES, find_drop_job, readable_replication
+from dwd.regions.replication.shard_config import DROP_COPIES, find_drop_job, try_get_replication
 from dwd.regions.replication.tree import Trees
 from dwd.runtime.worker import Progress
 
@@ -68,7 +68,7 @@ class DropCopiesKind:
             raise InvalidArgument("job.arguments", "the job takes one argument: bucket")
         bucket, holders = arguments["bucket"], await self._find_full_replicas(arguments["bucket"])
         require_version(DropCopies(bucket=bucket, copies=()), self._meta.version(CONTROL_GROUP))
-        if await backlogs(self._meta, bucket=bucket, deadline=self._new_deadline()):
+        if await read_backlogs(self._meta, bucket=bucket, deadline=self._new_deadline()):
             raise _copies_needed_error(f"changes to bucket {bucket} are still being replicated")
         for holder in holders:
             await self._fetch_version_states(holder, bucket, ())
@@ -91,7 +91,7 @@ class DropCopiesKind:
             done, key, name = json.loads(job.cursor)
             after = Slot(key=key, name=name)
         first = (await self._find_full_replicas(bucket))[0]
-        async for page in self._trees.pages(first, bucket, self._meta.view.shared_bucket_id(bucket), after):
+        async for page in self._trees.iter_entry_pages(first, bucket, self._meta.view.shared_bucket_id(bucket), after):
             if losers := await self._compare_with_replicas(bucket, page, first, forced=job.plan.details == FORCED):
                 await self._drop(job, bucket, losers)  # they become conflict records, which travel to the holders
                 raise _copies_needed_error(f"{losers[0].slot.key!r} conflicts with a write from another region")
@@ -116,7 +116,9 @@ class DropCopiesKind:
 
     async def count_copies(self, bucket: str) -> int:
         """Returns the number of the bucket's versions stored in this region."""
-        return sum([row.objects async for row in usage(self._meta, [bucket], deadline=self._new_deadline())])
+        return sum(
+            [row.objects async for row in iter_bucket_usage(self._meta, [bucket], deadline=self._new_deadline())]
+        )
 
     async def _find_full_replicas(self, bucket: str) -> list[Region]:
         await self._meta.refresh_view(deadline=self._new_deadline())
@@ -124,11 +126,11 @@ class DropCopiesKind:
         if federation is None or not view.shared_bucket_id(bucket):
             raise NotFound("objects.no_such_bucket", f"shared bucket {bucket[:64]!r} not found")
         settings = view.replication(bucket)
-        if settings.holds(federation.own):
+        if settings.is_stored_in(federation.own):
             raise Conflict(
                 "geo.still_held", f"region {federation.own.name} is still configured to store bucket {bucket}"
             )
-        holders = list(filter(settings.holds_all, federation.peers()))
+        holders = list(filter(settings.is_full_replica, federation.peers()))
         if not holders or any(holder.state is RegionState.FENCED for holder in holders):
             raise _copies_needed_error(f"a region of bucket {bucket} is fenced or removed")
         return holders
@@ -205,9 +207,11 @@ class LeftBuckets:
         view, federation = self._meta.view, self._meta.view.federation()
         if federation is None or federation.own.witness or not self._meta.leads(CONTROL_GROUP):
             return Progress.IDLE
-        configs = ((name, readable_replication(view, name)) for name in view.buckets_with(REPLICATION))
+        configs = ((name, try_get_replication(view, name)) for name in view.buckets_with(REPLICATION))
         moves = [
-            (name, config.moved_unix_ms) for name, config in configs if config and not config.holds(federation.own)
+            (name, config.moved_unix_ms)
+            for name, config in configs
+            if config and not config.is_stored_in(federation.own)
         ]
         self._due = {move: self._due.get(move, 0.0) for move in moves}
         for move, due in self._due.items():

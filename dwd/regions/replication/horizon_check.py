@@ -87,7 +87,7 @@ class HorizonCheck:
         if not doubts or (federation := view.federation()) is None:
             return {}
         request = AskAboutDoubts(bucket=offer.bucket, identity=offer.identity, doubts=doubts)
-        peers = filter(view.replication(offer.bucket).holds_all, federation.peers())
+        peers = filter(view.replication(offer.bucket).is_full_replica, federation.peers())
         return await _collect_rejections(
             self._links, [peer for peer in peers if peer.number != sender.number], request, self._new_deadline()
         )

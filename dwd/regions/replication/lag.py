@@ -37,7 +37,7 @@ def lag_of(found: Sequence[Backlog], now_unix_ms: int) -> Lag:
     )
 
 
-async def backlogs(
+async def read_backlogs(
     meta: MetaClient, *, bucket: str = "", without_parked: bool = False, deadline: float
 ) -> tuple[Backlog, ...]:
     """Returns each region's backlog for every bucket, or only for `bucket`, summed over the shards.
@@ -47,7 +47,9 @@ async def backlogs(
     await meta.refresh_view(deadline=deadline)
     per_shard: list[Backlog] = []
     for group in meta.holders(bucket) if bucket else meta.shards():
-        per_shard += await shard_backlogs(meta, group, bucket=bucket, without_parked=without_parked, deadline=deadline)
+        per_shard += await read_shard_backlogs(
+            meta, group, bucket=bucket, without_parked=without_parked, deadline=deadline
+        )
     return sum_backlogs(per_shard)
 
 
@@ -60,14 +62,14 @@ def sum_backlogs(found: Iterable[Backlog]) -> tuple[Backlog, ...]:
     return tuple(sums[key] for key in sorted(sums))
 
 
-async def shard_backlogs(
+async def read_shard_backlogs(
     meta: MetaClient, group: GroupId, *, bucket: str = "", without_parked: bool = False, deadline: float
 ) -> list[Backlog]:
     """Returns each region's backlogs in one shard."""
     federation = meta.view.federation()
     if federation is None:
         return []
-    shares = await shard_config.shares_of(meta, group, bucket=bucket, deadline=deadline)
+    shares = await shard_config.read_replication_states(meta, group, bucket=bucket, deadline=deadline)
     per_bucket: list[Backlog] = []
     for row in (meta.view.bucket(bucket),) if bucket else meta.view.buckets():
         if row is not None and group in meta.holders(row.name):
@@ -116,9 +118,9 @@ def _filters_by_peer(
     meta: MetaClient, federation: Federation, row: BucketRow, share: Share | None
 ) -> dict[RegionId, str]:
     """Returns the fingerprint of each peer's filters. If the settings are unreadable, the existing feeds are used."""
-    settings = shard_config.readable_replication(meta.view, row.name)
+    settings = shard_config.try_get_replication(meta.view, row.name)
     if settings is not None:
-        return {region.number: fingerprint(settings.filters(region)) for region in settings.peers(federation)}
+        return {region.number: fingerprint(settings.encode_filters(region)) for region in settings.peers(federation)}
     members = {region.number: "" for region in federation.peers()}
     return members if share is None else {feed.region: feed.filters for feed in share.feeds if feed.region in members}
 

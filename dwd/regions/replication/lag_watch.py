@@ -16,7 +16,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, LogIndex
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.replication.rows import Backlog
-from dwd.regions.replication.lag import Lag, lag_of, shard_backlogs, sum_backlogs
+from dwd.regions.replication.lag import Lag, lag_of, read_shard_backlogs, sum_backlogs
 from dwd.runtime.observability.metrics import Audience, Gauge, Reading, gauge
 from dwd.runtime.worker import Progress
 
@@ -136,7 +136,7 @@ class LagWatch:
         unchanged = cached is not None and position > 0 and (cached.position, cached.control) == (position, control)
         if cached is not None and unchanged and (self._meta.leads(group) or now < cached.began + DOUBT_SECONDS):
             return cached
-        backlogs = await shard_backlogs(self._meta, group, deadline=now + SCAN_SECONDS)
+        backlogs = await read_shard_backlogs(self._meta, group, deadline=now + SCAN_SECONDS)
         return _Scan(position=position, control=control, began=now, backlogs=tuple(backlogs))
 
     def _build_reading(self, pick: Callable[[Lag], float]) -> Reading:

@@ -16,7 +16,7 @@ from dwd.regions.membership.ports import Links
 from dwd.regions.replication.lag_watch import LagWatch
 from dwd.regions.replication.messages import Acknowledgement
 from dwd.regions.replication.object_replicator import LOCAL_SECONDS
-from dwd.regions.replication.quorum import AskKeyState, AskToCarry, Quorum, key_state
+from dwd.regions.replication.quorum import AskKeyState, AskToCarry, Quorum, read_key_state
 from dwd.regions.replication.read_through_server import require_shared_bucket
 from dwd.regions.replication.sender import Sender
 from dwd.runtime.observability.metrics import Audience, counter
@@ -54,9 +54,9 @@ class Levels:
         return Quorum(
             context=self._context,
             links=self._links,
-            replicator=self._sender.replicator,
+            replicator=self._sender.make_replicator,
             own=federation.own,
-            peers=tuple(filter(settings.holds_all, federation.peers())),
+            peers=tuple(filter(settings.is_full_replica, federation.peers())),
             row=row,
             key=key,
             deadline=deadline,
@@ -95,11 +95,11 @@ class Levels:
 
     async def _report_key_state(self, asking: Region, request: AskKeyState) -> KeyStateAnswer:
         require_shared_bucket(self._meta.view, asking, request.query.bucket, request.query.identity)
-        return await key_state(self._meta, request.query, deadline=self._clock.monotonic() + LOCAL_SECONDS)
+        return await read_key_state(self._meta, request.query, deadline=self._clock.monotonic() + LOCAL_SECONDS)
 
     async def _send_version(self, asking: Region, request: AskToCarry) -> Acknowledgement:
         row = require_shared_bucket(self._meta.view, asking, request.bucket, request.identity)
-        return await self._sender.replicator(asking, row).send_version(request.slot)
+        return await self._sender.make_replicator(asking, row).send_version(request.slot)
 
 
 def pause_seconds(lag_seconds: float, rpo_seconds: int) -> float:

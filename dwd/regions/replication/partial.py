@@ -15,7 +15,7 @@ from dwd.meta.core.shard.replication.filters import rank_of
 from dwd.meta.core.shard.replication.queries import FindRelatives
 from dwd.meta.core.shard.replication.rows import Debt, SharedEntry
 from dwd.regions.replication.messages import Offered
-from dwd.regions.replication.shard_config import readable_replication
+from dwd.regions.replication.shard_config import try_get_replication
 
 
 async def has_same_or_earlier(
@@ -32,10 +32,10 @@ async def queue_later_versions(meta: MetaClient, bucket: str, sender: Region, on
 
     These are the key's next and newest versions, and later edits of the offered version.
     """
-    settings, federation = readable_replication(meta.view, bucket), meta.view.federation()
+    settings, federation = try_get_replication(meta.view, bucket), meta.view.federation()
     if settings is None or not settings.rules or federation is None or one.register.deleted:
         return
-    if settings.is_filtered(sender) and settings.holds_all(federation.own):
+    if settings.is_filtered(sender) and settings.is_full_replica(federation.own):
         retries = tuple(
             Debt(slot=entry.slot, changed=entry.changed, forced=True)  # it may be older than the tombstones there
             for ahead, entry in await _find_key_versions(meta, bucket, one, deadline)
@@ -51,7 +51,7 @@ def source_of(meta: MetaClient, bucket: str, sender: Region, one: Offered) -> Re
 
     Normally this is the sender. A partial replica names itself, so that it offers the version back to the sender.
     """
-    settings, federation = readable_replication(meta.view, bucket), meta.view.federation()
+    settings, federation = try_get_replication(meta.view, bucket), meta.view.federation()
     if settings is None or not settings.rules or federation is None or one.register.deleted:
         return sender
     return federation.own if settings.is_filtered(federation.own) else sender

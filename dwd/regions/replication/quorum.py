@@ -205,12 +205,12 @@ class Quorum:
                 if not error.retryable or self._clock.monotonic() + pause >= deadline:
                     raise
             await asyncio.sleep(pause)
-            pause = backoff.doubled(pause, AGAIN_SECONDS_MIN, AGAIN_SECONDS_MAX)
+            pause = backoff.double_pause(pause, AGAIN_SECONDS_MIN, AGAIN_SECONDS_MAX)
 
     async def _read_local_state(self, version: int, floor: int = 0) -> KeyStateAnswer:
         """Reads the key's local state. For a new bucket, retries until its shard is ready to replicate it."""
         return await self._retry_with_backoff(
-            lambda: key_state(self._meta, self._build_query(version, floor), deadline=self._deadline)
+            lambda: read_key_state(self._meta, self._build_query(version, floor), deadline=self._deadline)
         )
 
     def _build_query(self, version: int, floor: int) -> GetKeyState:
@@ -234,7 +234,7 @@ class Quorum:
         return f"only {self._format_reached(missing)}, but a quorum is {needed} ({reasons})"
 
 
-async def key_state(meta: MetaClient, query: GetKeyState, *, deadline: float) -> KeyStateAnswer:
+async def read_key_state(meta: MetaClient, query: GetKeyState, *, deadline: float) -> KeyStateAnswer:
     """Returns this region's versions of a key. Raises Unavailable while some may lack replication entries."""
     answer = await meta.read_key(query.bucket, query.key, query, deadline=deadline)
     if not answer.ready:

@@ -39,7 +39,7 @@ from dwd.regions.replication.quorum import (
     VERSIONS_AT_ONCE,
     AskKeyState,
     AskToCarry,
-    key_state,
+    read_key_state,
     require_replicating,
     retry_until_accepted,
 )
@@ -77,7 +77,7 @@ class _KnownBlocks:
     bytes_max: int = BLOCK_BYTES
     ends: dict[int, int] = field(default_factory=dict)
 
-    def learn(self, ends: tuple[int, ...]) -> None:
+    def record_ends(self, ends: tuple[int, ...]) -> None:
         if len(self.ends) > BLOCK_ENDS_MAX:
             self.ends.clear()
         self.ends.update((start, end) for start, end in pairwise(ends[:BLOCK_ENDS_MAX]) if start < end)
@@ -153,7 +153,7 @@ class RemoteVersion:
         data = await asyncio.get_running_loop().run_in_executor(self.context.hashing, decode)
         if not 0 <= position - reply.offset < len(data):
             raise Corrupt("geo.malformed", f"region {self.lender.name} returned the wrong block")
-        self.blocks.learn(reply.block_ends)
+        self.blocks.record_ends(reply.block_ends)
         return memoryview(data)[position - reply.offset :]
 
 
@@ -183,7 +183,7 @@ class ReadThroughClient:
             if named or rank >= max(state.floor for state in states.values()):
                 break
         unsure = best is None
-        if best is not None and seeding and not any(settings.holds_all(peer) for peer in states if peer != own):
+        if best is not None and seeding and not any(settings.is_full_replica(peer) for peer in states if peer != own):
             # No holder has answered. A marker may hide what is older than the seeding, or it is a stale copy.
             doubtful = row.versioning is not Versioning.OFF or bool(settings.added)
             unsure = doubtful and stamp_ms(best[1].register.client_dot) < int(seeding)
@@ -265,7 +265,7 @@ class ReadThroughClient:
         pages: list[KeyStateAnswer] = []
         while len(pages) < PAGES_MAX:
             if region is None:
-                pages.append(await key_state(self._meta, query, deadline=deadline))
+                pages.append(await read_key_state(self._meta, query, deadline=deadline))
             else:
                 pages.append(await self._links.ask(region, AskKeyState(query=query), deadline=deadline))
             if not pages[-1].next_floor:

@@ -117,7 +117,7 @@ class Receiver:
         """Stores and stages one block of a large version. Raises Unavailable if the bucket is missing."""
         row = self._find_bucket(sender, offer.bucket, offer.identity)
         if row is None:
-            raise unknown_bucket(offer.bucket)
+            raise unknown_bucket_error(offer.bucket)
         deadline = self._context.clock.monotonic() + SERVE_SECONDS
         target = Target(row, offer.slot.key, offer.storage_class)
         try:
@@ -172,7 +172,7 @@ class Receiver:
         is_known = view.has_bucket_state(offer.bucket, offer.identity)
         row = (await self._meta.read(GetBucket(name=offer.bucket), deadline=deadline)).bucket
         if not is_known or row != view.bucket(offer.bucket) or view.shared_bucket_id(offer.bucket) == offer.identity:
-            raise unknown_bucket(offer.bucket)
+            raise unknown_bucket_error(offer.bucket)
 
     def _find_bucket(self, sender: Region, name: str, identity: int) -> BucketRow | None:
         if sender.witness:
@@ -287,12 +287,12 @@ def _answer_without_bucket(offer: Offer) -> OfferAnswer:
     deferred. Raises Unavailable if the offer contains any other version.
     """
     if any(not item.register.deleted and not is_hidden_version(item.slot.name) for item in offer.versions):
-        raise unknown_bucket(offer.bucket)
-    retry = error_to_ack(unknown_bucket(offer.bucket))
+        raise unknown_bucket_error(offer.bucket)
+    retry = error_to_ack(unknown_bucket_error(offer.bucket))
     return OfferAnswer(acknowledgements=tuple(TAKEN if item.register.deleted else retry for item in offer.versions))
 
 
-def unknown_bucket(bucket: str) -> Unavailable:
+def unknown_bucket_error(bucket: str) -> Unavailable:
     """Returns the error for a bucket that this region does not know by the identity that was named."""
     return Unavailable(
         "geo.bucket_unknown",

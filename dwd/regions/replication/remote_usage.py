@@ -17,11 +17,11 @@ from dwd.base.frozen import frozen
 from dwd.base.regions import Region
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.rows import Usage
-from dwd.meta.usage import usage
+from dwd.meta.usage import iter_bucket_usage
 from dwd.objects.read_through import open_seeding
 from dwd.regions.membership.ports import Ask, Links
 from dwd.regions.replication.object_replicator import LOCAL_SECONDS
-from dwd.regions.replication.shard_config import readable_replication
+from dwd.regions.replication.shard_config import try_get_replication
 from dwd.runtime.concurrency import for_each_concurrent
 
 BUCKETS_MAX = 1_000
@@ -84,16 +84,16 @@ class RemoteUsage:
         return any(report.objects or report.bytes for report in answer.buckets)
 
     def _is_served(self, bucket: str) -> bool:
-        settings, federation = readable_replication(self._meta.view, bucket), self._meta.view.federation()
-        return settings is not None and federation is not None and settings.holds(federation.own)
+        settings, federation = try_get_replication(self._meta.view, bucket), self._meta.view.federation()
+        return settings is not None and federation is not None and settings.is_stored_in(federation.own)
 
     async def _group_by_source_region(self, buckets: Sequence[str]) -> dict[Region, list[str]]:
         view, federation = self._meta.view, self._meta.view.federation()
         wanted: dict[Region, list[str]] = {}
         for name in buckets:
-            if federation is not None and (settings := readable_replication(view, name)) is not None:
+            if federation is not None and (settings := try_get_replication(view, name)) is not None:
                 seeding = bool(open_seeding(view, federation.own, settings, name))
-                if seeding or not settings.holds_all(federation.own):
+                if seeding or not settings.is_full_replica(federation.own):
                     for region in settings.source_regions(federation, seeding=seeding):
                         wanted.setdefault(region, []).append(name)
             await asyncio.sleep(0)
@@ -114,7 +114,7 @@ class RemoteUsage:
 
     async def _read_local_usage(self, buckets: Collection[str], deadline: float) -> dict[str, Usage]:
         sums = {name: Usage(bucket=name, objects=0, bytes=0, uploads=0) for name in buckets}
-        async for row in usage(self._meta, buckets, deadline=deadline):
+        async for row in iter_bucket_usage(self._meta, buckets, deadline=deadline):
             total = sums[row.bucket]
             sums[row.bucket] = replace(total, objects=total.objects + row.objects, bytes=total.bytes + row.bytes)
         return sums

@@ -58,7 +58,7 @@ async def prepare_tombstone(
     if federation is None or (replacement := one.register.replacement) is None:
         return one, TAKEN
     decider = region_of(one.register.dot)
-    knows_all = decider == federation.own.number or settings.holds_all(federation.own)
+    knows_all = decider == federation.own.number or settings.is_full_replica(federation.own)
     entries = await _find_replacement(meta, bucket, one, deadline)
     entries = [entry for entry in entries if knows_all or entry.register.dot == replacement.dot]
     awaited = entries + await _find_unsent_overwrites(meta, bucket, one, region, deadline)
@@ -70,7 +70,7 @@ async def prepare_tombstone(
             continue
         is_overwrite = entry.slot.name == NULL_VERSION and entry.register.dot != replacement.dot
         one = replace(one, replacement_overwritten=is_overwrite)
-        if is_delivered and not settings.holds(federation.own):
+        if is_delivered and not settings.is_stored_in(federation.own):
             return one, TAKEN  # no winner comes to a former holder, so the record stays open there
         return one, error_to_ack(_missing_error(Conflict if region in delivery.refused else Unavailable))
     if entries or knows_all:
@@ -78,7 +78,7 @@ async def prepare_tombstone(
     # A partial region cannot tell a replacement that is gone from one that it never got, so it leaves the tombstone to
     # the decider. If that is lost the two regions go on differing, and a dead letter tells the operator.
     is_lost = all(peer.state is RegionState.FENCED for peer in federation.peers() if peer.number == decider)
-    return one, error_to_ack(_missing_error(Conflict)) if is_lost and settings.holds(
+    return one, error_to_ack(_missing_error(Conflict)) if is_lost and settings.is_stored_in(
         federation.own
     ) and not forced else TAKEN
 

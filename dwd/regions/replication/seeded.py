@@ -22,7 +22,7 @@ from dwd.meta.core.shard.replication.entries import make_not_replicated_error
 from dwd.objects.read_through import open_seeding
 from dwd.regions.membership.ports import Ask, Links
 from dwd.regions.replication import shard_config
-from dwd.regions.replication.lag import backlogs
+from dwd.regions.replication.lag import read_backlogs
 from dwd.regions.replication.object_replicator import LOCAL_SECONDS
 from dwd.regions.replication.read_through_server import require_shared_bucket
 from dwd.runtime.worker import Progress
@@ -82,7 +82,7 @@ class SeedWatch:
         marks: dict[AskSeeded, dict[RegionId, int]] = {}
         unreachable: set[RegionId] = set()
         for row in (row for page in view.bucket_pages() for row in page):
-            settings = shard_config.readable_replication(view, row.name)
+            settings = shard_config.try_get_replication(view, row.name)
             if settings is not None and (seeding := open_seeding(view, federation.own, settings, row.name)):
                 ask = AskSeeded(bucket=row.name, identity=view.shared_bucket_id(row.name), seeding=seeding, mark=0)
                 marks[ask] = self._marks.get(ask, {})
@@ -125,14 +125,18 @@ class SeedWatch:
             raise make_not_replicated_error(row.name)
         seeded, head = not open_seeding(view, federation.own, settings, row.name), row.created
         for group in meta.holders(row.name):
-            share = (await shard_config.shares_of(meta, group, bucket=row.name, deadline=deadline)).get(row.name)
+            share = (await shard_config.read_replication_states(meta, group, bucket=row.name, deadline=deadline)).get(
+                row.name
+            )
             if share is None or share.adopting or share.identity != ask.identity:
                 raise make_not_replicated_error(row.name)
             head = max(head, share.head)
-        pending = await backlogs(meta, bucket=row.name, without_parked=True, deadline=deadline)
+        pending = await read_backlogs(meta, bucket=row.name, without_parked=True, deadline=deadline)
         mark = ask.mark or head
         sent = not any(backlog.region == asking.number and backlog.oldest <= mark for backlog in pending)
-        return SeededAnswer(mark=mark if seeded else 0, sent=sent, whole=seeded and settings.holds_all(federation.own))
+        return SeededAnswer(
+            mark=mark if seeded else 0, sent=sent, whole=seeded and settings.is_full_replica(federation.own)
+        )
 
     def _new_deadline(self) -> float:
         return self._clock.monotonic() + LOCAL_SECONDS

@@ -134,7 +134,7 @@ class Sender:
         self._wanted_stale = True
         self._wake()
 
-    def replicator(self, region: Region, row: BucketRow) -> ObjectReplicator:
+    def make_replicator(self, region: Region, row: BucketRow) -> ObjectReplicator:
         """Returns a replicator that shares this node's memory budget for the region."""
         if region.number not in self._budgets:
             self._budgets[region.number] = ByteBudget(self._clock, ROOM_BYTES, name=f"bytes for region {region.name}")
@@ -165,7 +165,9 @@ class Sender:
         if (lease := self._delegated.try_take(order.placed.content.length)) is None:
             raise Busy("budget.queue_full", "this node is already sending as many blocks for others as it may")
         try:
-            return await self.replicator(federation.charter.region_by_number(order.region), row).send_for_leader(order)
+            return await self.make_replicator(federation.charter.region_by_number(order.region), row).send_for_leader(
+                order
+            )
         finally:
             lease.release()
 
@@ -205,7 +207,7 @@ class Sender:
         position, cached = self._meta.position(group), self._shares.get(group)
         if cached is not None and cached[0] == position:
             return cached
-        return position, await shard_config.shares_of(self._meta, group, deadline=self._new_deadline())
+        return position, await shard_config.read_replication_states(self._meta, group, deadline=self._new_deadline())
 
     async def _load_desired_config(self) -> None:
         view, federation = self._meta.view, self._meta.view.federation()
@@ -289,7 +291,7 @@ class Sender:
             row, share = self._meta.view.bucket(route.bucket), self._shares[route.group][1][route.bucket]
             if row is None or row.created != share.created:
                 continue
-            replicator = self.replicator(regions[route.region], row)
+            replicator = self.make_replicator(regions[route.region], row)
             if replicator.identity == share.identity:
                 busy[route.region, route.lane] += 1
                 self._running[route] = self._tasks.spawn(

@@ -31,7 +31,7 @@ DROP_COPIES = "bucket.leave"
 """The kind of the job in `dwd.regions.replication.drop_copies`."""
 
 
-def readable_replication(view: ControlView, bucket: str) -> Replication | None:
+def try_get_replication(view: ControlView, bucket: str) -> Replication | None:
     """Returns a bucket's replication settings, or None if only a later release can read them.
 
     Callers can then skip that bucket and continue with the others.
@@ -44,17 +44,17 @@ def readable_replication(view: ControlView, bucket: str) -> Replication | None:
 
 def buckets_only_in(view: ControlView, region: Region, *, but_not: Sequence[Region]) -> list[str]:
     """Returns the region's buckets that no region in `but_not` is known to store in full."""
-    settings = ((row.name, readable_replication(view, row.name)) for row in view.buckets())
+    settings = ((row.name, try_get_replication(view, row.name)) for row in view.buckets())
     return [
         name
         for name, config in settings
-        if config is None or (config.holds(region) and not any(map(config.holds_all, but_not)))
+        if config is None or (config.is_stored_in(region) and not any(map(config.is_full_replica, but_not)))
     ]
 
 
 def require_holders(view: ControlView, bucket: str, *regions: Region) -> None:
     """Raises Unavailable geo.settings_behind unless these regions hold the bucket. A witness holds none."""
-    if not all(map(view.replication(bucket).holds, regions)):
+    if not all(map(view.replication(bucket).is_stored_in, regions)):
         raise Unavailable("geo.settings_behind", f"the regions do not yet agree on which of them store bucket {bucket}")
 
 
@@ -72,7 +72,7 @@ def desired_replication(view: ControlView, federation: Federation, row: BucketRo
     identity, settings = view.shared_bucket_id(row.name), view.replication(row.name)
     peers = settings.peers(federation) if identity else ()
     others_seed = federation.own.name not in settings.sources or any(
-        settings.holds_all(region) and settings.is_established(region) for region in peers
+        settings.is_full_replica(region) and settings.is_established(region) for region in peers
     )
     return ShareBucket(
         bucket=row.name,
@@ -80,8 +80,8 @@ def desired_replication(view: ControlView, federation: Federation, row: BucketRo
         identity=identity,
         own=federation.own.number,
         peers=tuple(region.number for region in peers),
-        filters=tuple(map(settings.filters, peers)),
-        stale=others_seed and not settings.holds(federation.own),
+        filters=tuple(map(settings.encode_filters, peers)),
+        stale=others_seed and not settings.is_stored_in(federation.own),
         added=tuple(peer.number for peer in peers if peer.name in dict(settings.added) or settings.is_filtered(peer)),
     )
 
@@ -109,7 +109,9 @@ def next_step(share: Share | None, wanted: ShareBucket | None, now_unix_ms: int)
     return None
 
 
-async def shares_of(meta: MetaClient, group: GroupId, *, bucket: str = "", deadline: float) -> dict[str, Share]:
+async def read_replication_states(
+    meta: MetaClient, group: GroupId, *, bucket: str = "", deadline: float
+) -> dict[str, Share]:
     """Reads a shard's replication state for every bucket, or only for `bucket`. The result is keyed by bucket name."""
     shares: dict[str, Share] = {}
     query = ListShares(bucket=bucket)

@@ -30,7 +30,7 @@ from dwd.regions.membership.ports import Ask, Links
 from dwd.regions.replication.horizon_check import OUTLIVED_BUCKET
 from dwd.regions.replication.messages import TAKEN, Acknowledgement
 from dwd.regions.replication.object_replicator import LOCAL_SECONDS
-from dwd.regions.replication.receiver import find_entries, unknown_bucket
+from dwd.regions.replication.receiver import find_entries, unknown_bucket_error
 from dwd.regions.replication.shard_config import require_holders
 
 
@@ -121,7 +121,7 @@ class Trees:
             page = SightingsAnswer(sightings=tuple(merged[: anti_entropy.PAGE_ROWS]), more=more)
         return page
 
-    async def pages(
+    async def iter_entry_pages(
         self, other: Region, bucket: str, identity: int, after: Slot | None = None
     ) -> AsyncIterator[tuple[Sighting, ...]]:
         """Yields a bucket's entries in leaf order, each with the status of its delivery to `other`."""
@@ -160,7 +160,7 @@ class Trees:
         if not fits:
             raise InvalidArgument("geo.malformed", "the comparison request is too large")
         if not identity or self._meta.view.shared_bucket_id(bucket) != identity:
-            raise unknown_bucket(bucket)
+            raise unknown_bucket_error(bucket)
 
     def _new_deadline(self) -> float:
         return self._clock.monotonic() + LOCAL_SECONDS

@@ -18,8 +18,8 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.queries import ListUploads, UploadsAnswer
 from dwd.regions.membership.ports import Ask, Links
 from dwd.regions.replication.object_replicator import LOCAL_SECONDS
-from dwd.regions.replication.receiver import unknown_bucket
-from dwd.regions.replication.shard_config import readable_replication, require_holders
+from dwd.regions.replication.receiver import unknown_bucket_error
+from dwd.regions.replication.shard_config import require_holders, try_get_replication
 from dwd.runtime.concurrency import for_each_concurrent
 
 LIST_SECONDS = 2.0
@@ -46,8 +46,8 @@ class UploadLister:
     ) -> tuple[UploadsAnswer, tuple[str, ...]]:
         """Returns one page of uploads merged from all regions, and the names of the regions that did not answer."""
         pages = [await self._meta.list_uploads(query, deadline=deadline)]
-        settings = readable_replication(self._meta.view, query.bucket)
-        if settings is None or not settings.holds(federation.own):
+        settings = try_get_replication(self._meta.view, query.bucket)
+        if settings is None or not settings.is_stored_in(federation.own):
             return pages[0], ()
         call_deadline = min(deadline, self._clock.monotonic() + LIST_SECONDS)
         missing: list[str] = []
@@ -58,7 +58,11 @@ class UploadLister:
             except DwError:
                 missing.append(region.name)
 
-        homes = [peer for peer in federation.peers() if settings.holds(peer) and can_continue_uploads(peer, federation)]
+        homes = [
+            peer
+            for peer in federation.peers()
+            if settings.is_stored_in(peer) and can_continue_uploads(peer, federation)
+        ]
         await for_each_concurrent(homes, query_region, at_once=len(homes))
         return _merge_pages(pages, query.limit), tuple(sorted(missing))
 
@@ -78,7 +82,7 @@ class UploadLister:
         view, bucket = self._meta.view, ask.query.bucket
         require_holders(view, bucket, asker)
         if not ask.identity or view.shared_bucket_id(bucket) != ask.identity:
-            raise unknown_bucket(bucket)
+            raise unknown_bucket_error(bucket)
         page = await self._meta.list_uploads(ask.query, deadline=self._clock.monotonic() + LOCAL_SECONDS)
         return replace(page, uploads=tuple(replace(row, sealing=b"") for row in page.uploads))
 

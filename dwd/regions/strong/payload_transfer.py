@@ -10,7 +10,7 @@ from dwd.base.errors import Unavailable
 from dwd.base.ids import Stamp
 from dwd.base.regions import Region
 from dwd.base.strong_buckets import Pact
-from dwd.base.versions import NULL_VERSION, draft_name
+from dwd.base.versions import NULL_VERSION, draft_version_id
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.replication.rows import Slot
@@ -39,11 +39,11 @@ class PayloadTransfer:
 
     async def replicate_draft(self, pact: Pact, row: BucketRow, key: str, draft: Stamp, *, deadline: float) -> None:
         """Replicates a pending write until it has enough copies or is decided. Raises Unavailable geo.no_quorum."""
-        quorums, slot = self._quorums, Slot(key=key, name=draft_name(draft))
+        quorums, slot = self._quorums, Slot(key=key, name=draft_version_id(draft))
 
         async def send(region: Region) -> None:
             await self._transfer_while_alive(
-                pact, region, partial(self._sender.replicator(region, row).send_version, slot)
+                pact, region, partial(self._sender.make_replicator(region, row).send_version, slot)
             )
 
         federation = quorums.federation()
@@ -72,7 +72,10 @@ class PayloadTransfer:
         quorums, lacking = self._quorums, []
 
         async def fetch(region: Region) -> None:
-            for name in (draft_name(chosen.decree.draft), NULL_VERSION):  # in the order in which the bytes move there
+            for name in (
+                draft_version_id(chosen.decree.draft),
+                NULL_VERSION,
+            ):  # in the order in which the bytes move there
                 request = AskToCarry(bucket=pact.bucket, identity=pact.identity, slot=Slot(key=chosen.key, name=name))
                 await self._transfer_while_alive(
                     pact, region, partial(self._links.ask, region, request, deadline=deadline)

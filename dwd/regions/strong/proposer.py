@@ -130,7 +130,7 @@ class Proposer:
     def _announce(self, pact: Pact, chosen: EnactDecree) -> None:
         """Announces a chosen value in the background, best effort. It saves other voters a round at their next read."""
         quorums = self._quorums
-        others = [region for region in quorums.federation().others() if region.number in pact.voters]
+        others = [region for region in quorums.federation().other_regions() if region.number in pact.voters]
         if len(self._announcements) < TELLING_MAX:
             notify = partial(quorums.ask, AskToEnact(command=chosen))
             with suppress(Busy, Unavailable):

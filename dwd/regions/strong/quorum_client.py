@@ -66,19 +66,19 @@ class QuorumClient:
 
     def other_holders(self, pact: Pact) -> list[Region]:
         """Returns the other regions that store the bucket, with the recently fastest first."""
-        others = [region for region in self.federation().others() if region.number in pact.holders]
+        others = [region for region in self.federation().other_regions() if region.number in pact.holders]
         return sorted(others, key=lambda region: -self._answered_at.get(region.number, 0.0))
 
     def first_shard(self, pact: Pact) -> GroupId:
         """Returns the bucket's first shard, which stores this region's recovery markers (`PactMarks`)."""
         return self._view.group_of(pact.bucket, "")
 
-    async def mark(self, pact: Pact, mark: PactMark) -> int:
+    async def set_marker(self, pact: Pact, mark: PactMark) -> int:
         """Stores one of the bucket's recovery markers in this region, and returns the command's log index."""
         command = MarkPact(bucket=pact.bucket, era=pact.era, mark=mark)
         return (await self._meta.shard(self.first_shard(pact), command, deadline=self.new_deadline())).index
 
-    async def marks(self, pact: Pact) -> PactMarks:
+    async def read_markers(self, pact: Pact) -> PactMarks:
         """Reads the bucket's recovery markers in this region, linearizably."""
         query = GetPactMarks(bucket=pact.bucket, era=pact.era)
         return await self._meta.read_key(pact.bucket, "", query, deadline=self.new_deadline())
@@ -88,7 +88,7 @@ class QuorumClient:
 
         Those objects have no Paxos votes.
         """
-        if pact.era not in self._recounts and (marks := await self.marks(pact)).founded:
+        if pact.era not in self._recounts and (marks := await self.read_markers(pact)).founded:
             eras = {config.era for config in self.federation().charter.pacts}
             self._recounts = {era: mark for era, mark in self._recounts.items() if era in eras}
             self._recounts[pact.era] = marks.recount
@@ -110,7 +110,7 @@ class QuorumClient:
             await self.require_initial_data(pact)
             before = self._recounts[pact.era]
             answers = await self._collect_majority(pact, request, deadline)
-            after = self._recounts[pact.era] = (await self.marks(pact)).recount
+            after = self._recounts[pact.era] = (await self.read_markers(pact)).recount
             if after == before:
                 return answers
 

@@ -21,7 +21,7 @@ from dwd.regions.strong.messages import AskNews
 from dwd.regions.strong.payload_transfer import PayloadTransfer
 from dwd.regions.strong.proposer import Proposer
 from dwd.regions.strong.quorum_client import QuorumClient
-from dwd.regions.strong.voter import by_shard, merge_pages
+from dwd.regions.strong.voter import group_by_shard, merge_pages
 from dwd.runtime.concurrency import for_each_concurrent
 
 KEYS_AT_ONCE = 8
@@ -109,7 +109,7 @@ class StrongReader:
 
     async def _find_unapplied(self, pact: Pact, news: Sequence[KeyNews], deadline: float) -> list[KeyNews]:
         unapplied: list[KeyNews] = []
-        for group, batch in by_shard(self._meta, pact.bucket, news).items():
+        for group, batch in group_by_shard(self._meta, pact.bucket, news).items():
             query = SiftNews(bucket=pact.bucket, era=pact.era, news=tuple(batch))
             unapplied += (await self._meta.read_group(group, query, deadline=deadline)).news
         return unapplied

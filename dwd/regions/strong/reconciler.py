@@ -92,7 +92,7 @@ class StrongReconciler:
         return False
 
     async def _remove_old_counts(self, _deadline: float) -> bool:
-        await self.unused.forget_ended()
+        await self.unused.remove_obsolete_counts()
         return False
 
     async def _catch_up(self, pact: Pact, voter: Region, deadline: float) -> bool:

@@ -22,12 +22,12 @@ from dwd.meta.core.control.replication.federation_config import encode_charter
 from dwd.meta.core.shard.replication.entries import make_not_replicated_error
 from dwd.meta.core.shard.strong.rows import PactMark
 from dwd.objects.context import Context
-from dwd.objects.strong_settings import incompatible_setting
+from dwd.objects.strong_settings import find_incompatible_setting
 from dwd.regions.membership.config_paxos import ConfigPaxos
 from dwd.regions.membership.ports import Links
 from dwd.regions.replication import shard_config
 from dwd.regions.replication.comparison import BucketDiff, Comparison
-from dwd.regions.replication.lag import backlogs
+from dwd.regions.replication.lag import read_backlogs
 from dwd.regions.replication.rollback.watermarks import Watermarks
 from dwd.regions.replication.tree import Trees
 from dwd.regions.strong.core import bucket_config
@@ -75,7 +75,7 @@ class Switch:
         amend = partial(bucket_config.open_config, bucket=bucket, identity=identity, settings=settings)
         if amend(charter) != charter:
             pact = bucket_config.build_config(charter, bucket, identity, settings)
-            if setting := incompatible_setting(charter, pact, self._meta.view.documents(bucket)):
+            if setting := find_incompatible_setting(charter, pact, self._meta.view.documents(bucket)):
                 raise strong_unsupported_error(bucket, setting)
             await self._require_all_regions(charter, pact, deadline)
         await self._paxos.change(amend, deadline=deadline)
@@ -177,7 +177,7 @@ class Switch:
         federation = await self._follow(request.charter, asking)
         pact = next((config for config in federation.charter.pacts if config.era == request.era), None)
         if pact is not None and pact.state is PactState.OPENING and federation.own.number in pact.voters:
-            await self._memory.relearn(pact)  # there are no votes yet, but only the others can say so
+            await self._memory.recover_votes(pact)  # there are no votes yet, but only the others can say so
         if pact is None or pact.state is PactState.ACTIVE or federation.own.witness:
             return PactReadiness(obstacle="")
         check = self._check_replicated if pact.state is PactState.OPENING else self._check_applied
@@ -191,14 +191,16 @@ class Switch:
         view, row = self._meta.view, self._meta.view.bucket(pact.bucket)
         if row is None or view.shared_bucket_id(pact.bucket) != pact.identity:
             return "it does not have the bucket yet" if federation.own.number in pact.holders else ""
-        if setting := incompatible_setting(federation.charter, pact, view.documents(pact.bucket)):
+        if setting := find_incompatible_setting(federation.charter, pact, view.documents(pact.bucket)):
             return f"its bucket settings require {setting}"
         wanted = shard_config.desired_replication(view, federation, row)
         for group in self._meta.holders(pact.bucket):
-            share = (await shard_config.shares_of(self._meta, group, bucket=row.name, deadline=deadline)).get(row.name)
+            share = (
+                await shard_config.read_replication_states(self._meta, group, bucket=row.name, deadline=deadline)
+            ).get(row.name)
             if share is None or share.adopting or not shard_config.is_as_wanted(share, wanted):
                 return "it is still preparing the bucket for replication"
-        lags = await backlogs(self._meta, bucket=pact.bucket, deadline=deadline)
+        lags = await read_backlogs(self._meta, bucket=pact.bucket, deadline=deadline)
         unsent = sum(lag.operations for lag in lags if lag.region in pact.holders)
         if unsent:
             return f"it has {counted(unsent, 'change')} to replicate; run `dwctl geo lag` there"
@@ -218,7 +220,7 @@ class Switch:
             await comparison.run(0, pause_at=clock.monotonic() + COMPARE_SECONDS)
             if diff.here != diff.there:
                 return f"its objects differ from those in {peer.name}; see `dwctl geo consistency`"
-        await self._quorums.mark(pact, PactMark.FOUNDED)
+        await self._quorums.set_marker(pact, PactMark.FOUNDED)
         return ""
 
     async def _check_applied(self, federation: Federation, pact: Pact, deadline: float) -> str:

@@ -86,7 +86,7 @@ class UnusedVotes:
             del state.left[0]
         await self._store_count(pact, state.rows)
 
-    async def forget_ended(self) -> None:
+    async def remove_obsolete_counts(self) -> None:
         """Removes the counts of strong configs that have ended."""
         configs = self._strong_configs()
         self._passes = {config.era: self._passes[config.era] for config in configs if config.era in self._passes}

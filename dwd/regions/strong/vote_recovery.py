@@ -86,9 +86,9 @@ class VoteRecovery:
         """Returns why this region may not vote, or an empty string if it may."""
         state = self._recalls[pact.era]
         if not state.sure and not state.doubted:
-            state.doubted = await self._quorums.mark(pact, PactMark.DOUBTED)
+            state.doubted = await self._quorums.set_marker(pact, PactMark.DOUBTED)
             state.grace_until = self._clock.monotonic() + GRACE_SECONDS
-        if state.sure or (await self._quorums.marks(pact)).vouched > state.doubted:
+        if state.sure or (await self._quorums.read_markers(pact)).vouched > state.doubted:
             state.sure = True
             return ""
         detail = f" ({state.trouble})" if state.trouble else ""
@@ -115,7 +115,7 @@ class VoteRecovery:
         await for_each_concurrent(configs.values(), advance, at_once=min(len(configs), PACTS_AT_ONCE))
         return Progress.BUSY if any(more) else Progress.IDLE
 
-    async def relearn(self, pact: Pact) -> None:
+    async def recover_votes(self, pact: Pact) -> None:
         """Copies a page of votes from each other voter. Recovery ends after the last page. Raises Unavailable."""
         state = self._recalls[pact.era]
         if not state.sure:
@@ -123,7 +123,7 @@ class VoteRecovery:
             await self._for_remaining_voters(pact, state, self._copy_votes)
             state.trouble = ""
             if not self._list_remaining_voters(pact, state):
-                await self._quorums.mark(pact, PactMark.VOUCHED)
+                await self._quorums.set_marker(pact, PactMark.VOUCHED)
                 state.sure = True
 
     async def _advance_recovery(self, pact: Pact) -> bool:
@@ -132,9 +132,9 @@ class VoteRecovery:
             query = GetPactMarks(bucket=pact.bucket, era=pact.era)
             marks = await self._meta.read_nearby(group, query, deadline=self._quorums.new_deadline())
             if marks.doubted > marks.vouched:
-                await self._quorums.mark(pact, PactMark.VOUCHED)
+                await self._quorums.set_marker(pact, PactMark.VOUCHED)
         elif self._meta.leads(group) or self._recalls[pact.era].excused:
-            await self.relearn(pact)
+            await self.recover_votes(pact)
             return True
         return False
 

@@ -74,7 +74,7 @@ class Voter:
     async def _list_changed_keys(self, asking: Region, request: AskNews) -> NewsPage:
         query, deadline = request.query, self._quorums.new_deadline()
         await self._memory.require_recovered(self._validate_request(asking, request, query.bucket, query.era))
-        for group, shown in by_shard(self._meta, query.bucket, request.shown).items():
+        for group, shown in group_by_shard(self._meta, query.bucket, request.shown).items():
             command = ClearNews(bucket=query.bucket, era=query.era, region=asking.number, news=tuple(shown))
             await self._meta.shard(group, command, deadline=deadline)
         news: list[KeyNews] = []
@@ -91,7 +91,7 @@ class Voter:
 
     async def _mark_for_recount(self, asking: Region, request: AskToRecount) -> VoterReply:
         pact = self._validate_request(asking, request, request.bucket, request.era, witnesses=True)
-        await self._quorums.mark(pact, PactMark.RECOUNT)
+        await self._quorums.set_marker(pact, PactMark.RECOUNT)
         return VoterReply(granted=True)
 
     async def _list_votes(self, asking: Region, request: AskVotes) -> VotesPage:
@@ -118,7 +118,7 @@ class Voter:
         return pact
 
 
-def by_shard(meta: MetaClient, bucket: str, news: Iterable[KeyNews]) -> dict[GroupId, list[KeyNews]]:
+def group_by_shard(meta: MetaClient, bucket: str, news: Iterable[KeyNews]) -> dict[GroupId, list[KeyNews]]:
     """Groups changed keys by the local shard that owns them."""
     groups: defaultdict[GroupId, list[KeyNews]] = defaultdict(list)
     for change in news:

@@ -17,7 +17,7 @@ from dwd.base.strong_buckets import Pact, PactState, strong_changing_error, stro
 from dwd.base.versions import CURRENT, NULL_VERSION, Versioning, draft_stamp, is_draft
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.core.idempotency import Once, make_duplicate_error, receipt_of
+from dwd.meta.core.idempotency import Once, extract_earlier_receipt, make_duplicate_error
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import CompleteUpload, DeleteObject, DeleteSeen, DeleteVersion, Precondition
 from dwd.meta.core.shard.put import Draftable
@@ -56,7 +56,7 @@ class StrongWriter:
             drafting = replace(command, era=pact.era, precondition=decrees.ANY)
             receipt = await self._meta.keyed(drafting, once=once, origin=origin_for(self._meta, row), deadline=deadline)
         except DwError as error:
-            if earlier := receipt_of(error):
+            if earlier := extract_earlier_receipt(error):
                 existed = await self.resume(pact, row, key, earlier.version_id, condition, deadline=deadline)
                 raise make_duplicate_error(replace(earlier, existed=existed, count=CURRENT)) from None
             raise

@@ -39,7 +39,7 @@ class Busiest:
         self._absent_until: dict[str, float] = {}
         self._review_at: float | None = None
 
-    def label(self, value: str, requests: float = 1) -> str:
+    def count_and_label(self, value: str, requests: float = 1) -> str:
         """Counts requests for the value, and returns the label to record them under.
 
         With zero requests it only looks up the label. Use that for untrusted values.

@@ -63,7 +63,7 @@ class IncrementMerger:
         self._labels = labels
         self._unwatch: list[Callable[[], None]] = []
 
-    def absorb(self, told: Increments) -> None:
+    def merge_increments(self, told: Increments) -> None:
         """Adds the process's counter and histogram increments to the local metrics, and replaces its gauge readings."""
         for declared, key, gained in told.counters:
             requests = gained if declared.unit == "{request}" else 0
@@ -86,12 +86,12 @@ class IncrementMerger:
 
 
 def register_gatherer(gatherer: Callable[[], Awaitable[None]]) -> Callable[[], None]:
-    """Registers a callback for `gather`, and returns a function that unregisters it."""
+    """Registers a callback for `gather_process_metrics`, and returns a function that unregisters it."""
     _gatherers.append(gatherer)
     return partial(_gatherers.remove, gatherer)
 
 
-async def gather() -> None:
+async def gather_process_metrics() -> None:
     """Collects the latest metrics from other processes."""
     _ = await asyncio.gather(*(gatherer() for gatherer in _gatherers))
 
@@ -112,4 +112,6 @@ def _limit_bucket_label(key: Key, requests: float) -> Key:
     Each process ranks only the buckets that it serves, so the limit must be applied again when their metrics are
     merged.
     """
-    return tuple((name, BUCKETS.label(str(value), requests) if name == BUCKETS.name else value) for name, value in key)
+    return tuple(
+        (name, BUCKETS.count_and_label(str(value), requests) if name == BUCKETS.name else value) for name, value in key
+    )

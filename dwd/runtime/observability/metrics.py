@@ -215,7 +215,7 @@ class Histogram(Cumulative[Distribution]):
         cell.total += more.total
         cell.exemplars.update(more.exemplars)
 
-    def values_since(self, before: Mapping[Key, Distribution]) -> dict[Key, Distribution]:
+    def snapshot_values(self, before: Mapping[Key, Distribution]) -> dict[Key, Distribution]:
         """Returns the distributions like `values`, but reuses those in `before` whose counts have not changed."""
         with self._lock:
             return {
@@ -227,7 +227,7 @@ class Histogram(Cumulative[Distribution]):
 
     def values(self) -> dict[Key, Distribution]:
         """Returns a copy of the distributions by sorted label set."""
-        return self.values_since({})
+        return self.snapshot_values({})
 
 
 class Gauge(Instrument):

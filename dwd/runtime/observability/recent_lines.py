@@ -63,11 +63,11 @@ class NewLines:
     warnings: list[str]
 
 
-def take() -> NewLines:
+def drain_new_lines() -> NewLines:
     return NewLines(lines=ALL.take(), warnings=WARNINGS.take())
 
 
-def absorb(new: NewLines) -> None:
+def add_child_lines(new: NewLines) -> None:
     """Adds a child process's log lines to this process's buffers."""
     for line in new.lines:
         ALL.add(line)

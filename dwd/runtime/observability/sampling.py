@@ -66,7 +66,7 @@ class Sampler:
         self._second = 0
         self._kept = dict.fromkeys(Reason, 0)
 
-    def decide(self, root: Recording, request_id: str, *, body_bytes: int) -> str:
+    def sample_trace(self, root: Recording, request_id: str, *, body_bytes: int) -> str:
         """Decides whether to export a finished recording, and sends it if so.
 
         Returns the trace ID if the trace is exported, and an empty string otherwise.
@@ -129,7 +129,7 @@ def end_request(
     root.__exit__(None, None, None)
     root.name, root.attributes, root.error = name, attributes, error
     sampler = _Process.sampler
-    trace_id = "" if sampler is None else sampler.decide(root, request_id, body_bytes=body_bytes)
+    trace_id = "" if sampler is None else sampler.sample_trace(root, request_id, body_bytes=body_bytes)
     root.children = []
     return trace_id
 

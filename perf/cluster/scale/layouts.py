@@ -19,7 +19,7 @@ def measure(fleet: Fleet) -> Figures:
     devices = cluster(fleet.size + 1, ZONES, 1)
     before, _ = planned(devices[:-1], None)
     after, seconds = planned(devices, before)
-    held = before.slots_held(LOAD.profile.fragments).values()
+    held = before.count_slots_by_device(LOAD.profile.fragments).values()
     movement = Movement(before, after, [LOAD])
     survived = Movement(None, before, [LOAD]).compute_survival(LOAD.profile).after
     return {

@@ -18,13 +18,13 @@ from dwd.blocks.placement.core.layout import (
     LAYOUT_BYTES_MAX,
     Layout,
     LayoutDevice,
+    compute_encoded_size,
     decode_layout,
     encode_layout,
-    encoded_bytes,
     pack_slots,
 )
 from dwd.blocks.placement.core.movement import Load, Movement
-from dwd.blocks.placement.core.placement import partitions_for, plan_layout
+from dwd.blocks.placement.core.placement import choose_partition_count, plan_layout
 from dwd.blocks.placement.core.profiles import parse_profile
 from tests.support.sampling import examples
 
@@ -101,7 +101,7 @@ def test_no_domain_holds_more_than_it_must_for_any_prefix(
 
 def check_balance(layout: Layout, fragments: int) -> None:
     total = sum(d.weight for d in layout.devices)
-    held = layout.slots_held(fragments)
+    held = layout.count_slots_by_device(fragments)
     for device in layout.devices:
         share = layout.partitions * fragments * device.weight / total
         if share >= 100:
@@ -141,7 +141,7 @@ def test_a_change_keeps_the_shares_within_two_percent() -> None:
         layout = plan_layout(members, epoch=LayoutEpoch(epoch + 2), previous=layout)
         check_spread(layout)
     zone = sum(d.weight for d in layout.devices if d.zone == "zone-0")
-    held, slots = layout.slots_held(6), 1_024 * 2
+    held, slots = layout.count_slots_by_device(6), 1_024 * 2
     for device in layout.devices:
         share = slots * device.weight / (zone if device.zone == "zone-0" else 300)
         assert abs(held[device.device] - share) <= 0.02 * share, "two of six fragments lie in each of three zones"
@@ -229,15 +229,15 @@ def test_a_node_that_goes_and_comes_moves_its_share_each_time() -> None:
 )
 def test_partitions_are_halved_while_devices_have_fewer_than_a_hundred_slots(devices: int, partitions: int) -> None:
     table = cluster(devices, 5)
-    assert partitions_for(table, 26) == partitions
-    assert encoded_bytes(table, partitions, 26) <= LAYOUT_BYTES_MAX
+    assert choose_partition_count(table, 26) == partitions
+    assert compute_encoded_size(table, partitions, 26) <= LAYOUT_BYTES_MAX
 
 
 def test_partitions_stay_when_the_cluster_shrinks_and_halving_alone_moves_nothing() -> None:
     devices = cluster(8)
     before = plan_layout(devices, epoch=EPOCH, partitions=1_024, held_for=(6,))
     halved = plan_layout(devices, epoch=LayoutEpoch(2), previous=before, partitions=2_048, held_for=(6,))
-    assert partitions_for(devices, 8, present=4_096) == 4_096
+    assert choose_partition_count(devices, 8, present=4_096) == 4_096
     block = BlockId(bytes(8) + b"\xab\xcd" + bytes(6))
     assert halved.partition_of(block) // 2 == before.partition_of(block), "both epochs are readable"
     moved = Movement(before, halved, [RS_4_2])
@@ -246,7 +246,7 @@ def test_partitions_stay_when_the_cluster_shrinks_and_halving_alone_moves_nothin
 
 def test_a_layout_is_refused_when_it_would_not_fit_a_command() -> None:
     with pytest.raises(InvalidArgument) as refused:
-        partitions_for(cluster(1_000, 5), 26, present=65_536)
+        choose_partition_count(cluster(1_000, 5), 26, present=65_536)
     assert refused.value.code == "blocks.layout_too_large"
 
 
@@ -256,7 +256,7 @@ def test_a_layout_is_the_same_after_encoding_and_decoding(nodes: int, zones: int
     layout = plan_layout(cluster(nodes, zones, per_node), epoch=LayoutEpoch(epoch), partitions=16)
     raw = encode_layout(layout)
     assert decode_layout(raw) == layout
-    assert len(raw) == encoded_bytes(layout.devices, layout.partitions, layout.width)
+    assert len(raw) == compute_encoded_size(layout.devices, layout.partitions, layout.width)
 
 
 @settings(max_examples=examples(50), deadline=None)

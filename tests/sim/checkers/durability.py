@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from dwd.base.ids import GroupId, NodeId, ReplicaId
-from dwd.raft.core.configurations import halves_of
+from dwd.raft.core.configurations import list_voter_sets
 from dwd.raft.core.effects import Effects
 from dwd.raft.core.messages import AppendReply, Message, VoteReply, VoteRequest
 from dwd.raft.core.quorum import Half
@@ -63,8 +63,8 @@ class Durability(Checker):
             return  # learnt as a follower
         if state.configurations.index <= state.commit:  # else other voters counted than are in force now
             self._look(state, state.commit, state.configurations.halves)
-        for index, configuration in state.configurations.between(before, state.commit):
-            self._look(state, index, halves_of(configuration))
+        for index, configuration in state.configurations.list_between(before, state.commit):
+            self._look(state, index, list_voter_sets(configuration))
 
     def _look(self, state: State, index: int, halves: Sequence[Half]) -> None:
         for half in halves:

@@ -17,7 +17,7 @@ class OneChange(Checker):
         del effects
         if state.role is not Role.LEADER or state.configurations.index <= state.commit:
             return
-        known = state.configurations.between(state.commit, state.log.last_index)
+        known = state.configurations.list_between(state.commit, state.log.last_index)
         open_ = [index for index, _ in known if state.log.term_of(index) == state.term]
         if len(open_) > 1:
             self.report(

@@ -88,7 +88,7 @@ def counters(site: Site) -> Findings:
     for bucket, objects, size in site.rows("SELECT bucket, objects, bytes FROM buckets"):
         off.subtract({(bucket, "objects"): objects, (bucket, "bytes"): size})
     for row in site.rows(f"SELECT bucket, leaf, {entries.COLUMNS} FROM entries"):
-        one = entries.entry_of(row[2:])
+        one = entries.decode_entry(row[2:])
         off[row[0], row[1]] += merkle.digest_of(one.slot.key.encode(), one.slot.name, one.register, one.etag)
     for bucket, leaf, digest in site.rows("SELECT bucket, leaf, digest FROM leaves"):
         off[bucket, leaf] -= int.from_bytes(digest)

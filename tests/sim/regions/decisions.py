@@ -18,14 +18,14 @@ async def open_cases(site: Site, only: str = "") -> list[OpenConflict]:
     cases: list[OpenConflict] = []
     for (bucket,) in sorted(set(site.rows("SELECT bucket FROM displaced"))):
         if only in {"", bucket} and (row := site.meta.view.bucket(bucket)):
-            page = await inbox.page(site.meta, ConflictsPage(bucket=bucket), deadline=site.soon())
+            page = await inbox.read_conflicts_page(site.meta, ConflictsPage(bucket=bucket), deadline=site.soon())
             cases += [OpenConflict(context=site.context, row=row, record=one, who="operator") for one in page.records]
     return cases
 
 
 async def undecided(site: Site) -> str:
     """Returns what a strategy has still to do there, or nothing."""
-    charter = (await site.parts.paxos.federation(deadline=site.soon())).charter
+    charter = (await site.parts.paxos.read_federation(deadline=site.soon())).charter
     for case in await open_cases(site):
         plan = plan_for(case.record, site.meta.view.replication(case.row.name), charter, case.row.versioning)
         if case.record.is_early or (plan.keep is not None and plan.due_unix_ms < site.clock.unix_ms()):

@@ -10,7 +10,7 @@ from collections import defaultdict
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from dwd.base.header_format import split_headers
+from dwd.base.header_format import decode_header_parts
 from dwd.base.versions import NULL_VERSION
 from dwd.meta.core.control.commands import DeleteAccessKey, FinishDeleteBucket
 from dwd.meta.core.control.replication.commands import LearnCharter
@@ -55,7 +55,7 @@ def versions_of(site: Site, bucket: str, key: str) -> Versions:
     """Returns the versions that the region has of a key."""
     found = {}
     for slot, etag, stamp, until, held, headers, mode in site.rows(_VERSIONS, bucket, key.encode()):
-        tags = frozenset(split_headers(headers).more.get("tags", {}).items())
+        tags = frozenset(decode_header_parts(headers).more.get("tags", {}).items())
         found[Write(bucket, key, slot, etag)] = Shown(stamp, until, bool(held), tags, mode)
     return found
 

@@ -134,11 +134,11 @@ def _miscounted(site: Site, group: GroupId) -> Iterator[str]:
     )
     for holders in _HOLDERS:
         for inline, blocks, manifest in rows(f"SELECT inline_id, blocks, manifest FROM {holders}"):
-            named.update(filter(None, (inline, manifest, *extents.names(blocks or b""))))
+            named.update(filter(None, (inline, manifest, *extents.decode_block_ids(blocks or b""))))
     for (parts,) in rows("SELECT parts FROM manifests"):
         for _, target, _ in iter_parts(parts):
             for (blocks,) in rows("SELECT blocks FROM list_rows WHERE list = ?", target):
-                named.update(extents.names(blocks))
+                named.update(extents.decode_block_ids(blocks))
     for counted in _COUNTED:
         for name, count in rows(f"SELECT {counted}"):
             named[name] -= count

@@ -18,7 +18,7 @@ from dwd.meta.core.shard.replication.commands import SettleDebts
 from dwd.meta.core.shard.replication.rows import Debt, Slot
 from dwd.objects.core.names import version_name
 from dwd.objects.documents import store_document
-from dwd.regions.replication.lag import backlogs
+from dwd.regions.replication.lag import read_backlogs
 from dwd.regions.replication.send_queues import PARKED_MS
 from tests.sim.regions.checkers import all_versions
 from tests.sim.regions.decisions import undecided
@@ -55,7 +55,7 @@ async def collect_garbage(site: Site) -> None:
 
 async def _tend(site: Site) -> None:
     """Lifts fences and legal holds, ends deletions that a crash broke off, and forces in what is over a week late."""
-    if (await site.parts.paxos.federation(deadline=site.soon())).own.state is not RegionState.ACTIVE:
+    if (await site.parts.paxos.read_federation(deadline=site.soon())).own.state is not RegionState.ACTIVE:
         await amend(site, site.name, lambda was: replace(was, state=RegionState.ACTIVE))
     for bucket, key, name, region, changed in site.rows(_DOUBTED):
         debt = Debt(slot=Slot(key=key.decode(), name=name), changed=changed, forced=True)
@@ -77,7 +77,7 @@ async def _tend(site: Site) -> None:
 async def _under_way(sites: Sequence[Site]) -> str:
     storing = [site for site in sites if not site.region.witness]
     before = [site.stamp for site in storing]
-    if len({(await site.parts.paxos.federation(deadline=site.soon())).charter for site in sites}) > 1:
+    if len({(await site.parts.paxos.read_federation(deadline=site.soon())).charter for site in sites}) > 1:
         return "the charters differ"
     sums = [await site.meta.read(SumAccounts(), deadline=site.soon()) for site in storing]
     if len({one.digest for one in sums}) > 1 or any(one.unsettled for one in sums):
@@ -85,7 +85,7 @@ async def _under_way(sites: Sequence[Site]) -> str:
     for site in storing:
         if unready := site.regions.why_not_ready():
             return f"{unready}: {[one.last_error for one in site.workers.snapshot() if one.name == 'geo.rollback']}"
-        if behind := await backlogs(site.meta, deadline=site.soon()):
+        if behind := await read_backlogs(site.meta, deadline=site.soon()):
             reasons = site.rows("SELECT reason FROM debts")
             return f"{site.name} owes {behind[0]}: {reasons} {site.parts.sender.route_errors()}"
     if left := await undecided(storing[0]):

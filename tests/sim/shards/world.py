@@ -140,7 +140,7 @@ class ShardWorld(World):
                 await client.set_version(group, version, deadline=deadline)
         three = pins.Pin(group=SHARD, roles={NodeId(node): MemberRole.VOTER for node in (1, 2, 3)})
         choices = {
-            Layout.THREE: SetSetting(name=pins.setting_of(SHARD), value=pins.encode_pin(three)),
+            Layout.THREE: SetSetting(name=pins.pin_setting_name(SHARD), value=pins.encode_pin(three)),
             Layout.WITNESSES: SetSetting(name=pins.voters_setting(SHARD), value=membership.THREE_AND_TWO),
         }
         if self.plan.layout in choices:

@@ -13,7 +13,7 @@ from typing import Any
 
 from dwctl.forms import SCHEMA_VERSION
 from dwd.api.rest.core.operations import REFERENCE
-from dwd.api.rest.rpc.schemas import schemas
+from dwd.api.rest.rpc.schemas import build_message_schemas
 from dwd.base.documents import as_document
 
 FILE = Path(__file__).parents[3] / "docs" / "schemas" / "dwctl.json"
@@ -62,7 +62,7 @@ class Describer:
         for name, documents in sorted(self._seen.items()):
             bare = [{key: value for key, value in one.items() if key not in version} for one in documents]
             found[name] = {"allOf": [{"$ref": f"{DEFINITIONS}versioned"}], **self._schema(name, bare)}
-        messages = json.dumps(dict(sorted(schemas((), self._used.values()).items())))
+        messages = json.dumps(dict(sorted(build_message_schemas((), self._used.values()).items())))
         found |= json.loads(messages.replace(REFERENCE, DEFINITIONS))
         body = ",\n".join(f"{json.dumps(name)}: {_written(schema)}" for name, schema in found.items())
         return f'{{"$schema": "https://json-schema.org/draft/2020-12/schema", "$defs": {{\n{body}\n}}}}\n'

@@ -21,7 +21,7 @@ from dwctl.client import AdminClient
 from dwctl.cmdline import tree
 from dwctl.files import write_whole
 from dwctl.main import command_tree
-from dwd.base.help_pages import page_of
+from dwd.base.help_pages import build_help_page
 from dwd.base.ids import ClusterId
 from dwd.net.pki.authority import create_authority
 from dwd.runtime.clock import SystemClock
@@ -51,7 +51,7 @@ def root() -> Any:
 
 
 def verbs() -> dict[str, Any]:
-    return dict(tree.verbs(root()))
+    return dict(tree.walk_runnable_commands(root()))
 
 
 def has(verb: str, option: str) -> bool:
@@ -61,7 +61,7 @@ def has(verb: str, option: str) -> bool:
 def examples(verb: str) -> list[list[str]]:
     """Returns the words after `dwctl` of each example, without what the shell takes for itself."""
     found = []
-    for example in page_of(verb, tree.find(root(), verb.split()).command).examples:
+    for example in build_help_page(verb, tree.find(root(), verb.split()).command).examples:
         line = example[example.index("dwctl ") :].removesuffix(')"' if example.startswith("eval") else "")
         words = list(takewhile(lambda word: word not in {"|", ">", ">>", "<", "&&"}, shlex.split(line)))
         found.append(list(tree.insert_implied_verb(words[1:])))

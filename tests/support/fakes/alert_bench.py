@@ -50,7 +50,7 @@ class Bench:
         nobody: Any = None
         history = ClusterHistory(self.local, node=NodeId(1), names=lambda: {NodeId(1): "n1"}, calls=nobody, clock=clock)
         self._evaluator, self._stored = Evaluator(history, clock), EngineState()
-        finish(self.local.sampler.take())
+        finish(self.local.sampler.sample_all())
 
     def report(self, source: Callable[[], Values]) -> None:
         """Feeds the gauges from one of the functions of `dwd.features.alerting.signals`."""

@@ -17,7 +17,7 @@ from dwd.blocks.devices.marker import format_device
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import CreateUser
 from dwd.meta.core.control.rows import NodeAddresses
-from dwd.meta.store.databases import Databases, stored_groups
+from dwd.meta.store.databases import Databases, list_stored_groups
 from dwd.node.config.load import load
 from dwd.node.context import load_context
 from dwd.node.data_dir.paths import paths_of
@@ -150,7 +150,7 @@ class CopiedNode:
         return {copy.snapshot.segment.journal for copy in copies if copy.snapshot and copy.group == CONTROL_GROUP}
 
     def hash_groups(self) -> dict[GroupId, str]:
-        groups = stored_groups(FILES, self.paths.groups)
+        groups = list_stored_groups(FILES, self.paths.groups)
         return {group: content_hash(next(self.paths.groups.glob(f"group-{group:016x}/*/state.db"))) for group in groups}
 
     def lose_metadata_disk(self) -> dict[GroupId, str]:

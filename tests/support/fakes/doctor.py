@@ -6,4 +6,4 @@ from dwd.features.diagnosis.core import doctor
 from dwd.features.diagnosis.points import DOCTOR_CHECKS
 
 CHECKS = doctor.all_checks(DOCTOR_CHECKS.all())
-examine = partial(doctor.examine, checks=CHECKS)
+examine = partial(doctor.evaluate_checks, checks=CHECKS)

@@ -89,7 +89,7 @@ class Watched:
         round_ = Round(
             now_ms=now_ms, policy=self._policy, directory=self, lockouts=self.lockouts, allowances=self.allowances
         )
-        finish(self.judge.analyze(round_, [self.intrusion.activity.take()]))
+        finish(self.judge.analyze(round_, [self.intrusion.activity.drain_report()]))
         self.networks |= round_.learnt
         self.writes += len(round_.learnt) + len(self.lockouts.changes)
         self.lockouts.changes.clear()

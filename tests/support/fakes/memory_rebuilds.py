@@ -30,7 +30,7 @@ class MemoryRebuilds:
             self._rebuilders[node] = Rebuilder(
                 topology=NodeTopology(cluster.topology, node),
                 fragments=cluster.router(node),
-                readers={purpose: store.repair_reader(purpose) for purpose in (Purpose.REPAIR, Purpose.URGENT)},
+                readers={purpose: store.create_repair_reader(purpose) for purpose in (Purpose.REPAIR, Purpose.URGENT)},
                 memory=store.background,
                 clock=cluster.clock,
             )

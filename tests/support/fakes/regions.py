@@ -25,7 +25,7 @@ from dwd.objects.bodies import GivenBody
 from dwd.objects.service import ObjectService
 from dwd.objects.values import Caller, ObjectHeaders, ObjectInfo
 from dwd.regions.replication import shard_config
-from dwd.regions.replication.lag import backlogs
+from dwd.regions.replication.lag import read_backlogs
 from dwd.runtime.clock import SystemRng
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.workers import WorkerRunner
@@ -100,7 +100,7 @@ class Site:
 
     async def shares_all(self) -> bool:
         """Returns whether its shard shares just what control wants, with an entry for each version."""
-        view, shares = self.meta.view, await shard_config.shares_of(self.meta, SHARD, deadline=soon())
+        view, shares = self.meta.view, await shard_config.read_replication_states(self.meta, SHARD, deadline=soon())
         known = view.federation()
         assert known is not None
         wanted = {row.name: shard_config.desired_replication(view, known, row) for row in view.buckets()}
@@ -145,7 +145,7 @@ class World:
                 return False
             if not all([await site.shares_all() for site in storing]):
                 return False
-            behind = [await backlogs(site.meta, deadline=soon()) for site in storing]
+            behind = [await read_backlogs(site.meta, deadline=soon()) for site in storing]
             if sums != [await site.meta.read(SumAccounts(), deadline=soon()) for site in storing]:
                 return False
             return not any(behind) and before == [site.meta.position(SHARD) for site in storing]

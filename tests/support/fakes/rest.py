@@ -18,7 +18,7 @@ from dwd.api.rest.blobs.table import ENDPOINTS
 from dwd.api.rest.description import build_openapi_endpoint
 from dwd.api.rest.exchange import Endpoint
 from dwd.api.rest.options import RestOptions
-from dwd.api.rest.probes import probes
+from dwd.api.rest.probes import build_probe_endpoints
 from dwd.api.rest.server import RestServer
 from dwd.base.ids import Stamp
 from dwd.meta.core.control.rows import ApiTokenRow, ScopeAccess, Standing, TokenRole, TokenScope, UserRow
@@ -135,7 +135,7 @@ async def rest(
     """On this event loop."""
     tokens, health = MemoryTokens(), Health()
     store = objects if objects is not None else MemoryObjects(CLOCK)
-    first = probes(health)
+    first = build_probe_endpoints(health)
     endpoints = (*ENDPOINTS, *first, *more)
     server = RestServer(
         first,

@@ -55,7 +55,7 @@ class Site:
 
     async def attach(self, owner: Site) -> None:
         kept = await require_repo(owner.parts, "vault")
-        secret = repos(owner.parts).secret(kept)
+        secret = repos(owner.parts).decrypt_secret(kept)
         await repos(self.parts).put("vault", replace(kept.value, read_only=True), secret=secret)
 
     async def put(self, key: str, data: bytes, **more: Any) -> ObjectInfo:

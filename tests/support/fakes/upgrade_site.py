@@ -30,7 +30,7 @@ from dwd.features.upgrade.roll import RollKind
 from dwd.features.upgrade.rollback import RollbackKind
 from dwd.features.upgrade.service import UpgradeService
 from dwd.features.upgrade.store import UpgradeStore
-from dwd.meta.core.absences import AbsenceKind, absences
+from dwd.meta.core.absences import AbsenceKind, list_absences
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.records import table
 from dwd.meta.core.control.records.commands import ListRecords, RecordRow
@@ -153,7 +153,7 @@ class Site:
 
     def noticed(self, kind: AbsenceKind | None = None) -> set[str]:
         kinds = AbsenceKind if kind is None else (kind,)
-        return {f"n{node}" for one in kinds for node in absences(self.control.topology(), one)}
+        return {f"n{node}" for one in kinds for node in list_absences(self.control.topology(), one)}
 
     def events(self) -> list[str]:
         return [kind for (kind,) in self.control.tx.rows("SELECT kind FROM events WHERE kind LIKE 'upgrade.%'")]
@@ -161,7 +161,7 @@ class Site:
     # A node's copy of control.
 
     def records(self, prefix: str) -> tuple[RecordRow, ...]:
-        return table.page(self.control.tx, ListRecords(prefix=prefix)).records
+        return table.list_records(self.control.tx, ListRecords(prefix=prefix)).records
 
     def has_records(self, kind: str) -> bool:
         return bool(self.records(f"{kind}/"))

@@ -24,7 +24,7 @@ in_three_regions = partial(in_two_regions, third="ap")
 
 async def lose(lost: Site, net: Nemesis, state: RegionState = RegionState.FENCED) -> None:
     net.isolate(lost, lost)
-    charter = (await lost.parts.paxos.federation(deadline=lost.soon())).charter
+    charter = (await lost.parts.paxos.read_federation(deadline=lost.soon())).charter
     regions = tuple(replace(one.region, state=state) if one is lost else one.region for one in net.sites)
     fenced = encode_charter(replace(charter, revision=charter.revision + 1, regions=regions))
     for site in net.sites:

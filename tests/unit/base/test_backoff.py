@@ -10,4 +10,4 @@ def test_pause_doubles_up_to_the_longest_when_failures_are_counted() -> None:
 
 
 def test_pause_stays_within_its_bounds_when_it_follows_the_last() -> None:
-    assert [backoff.doubled(last, 10, 50) for last in (0, 3, 10, 20, 40, 50)] == [10, 10, 20, 40, 50, 50]
+    assert [backoff.double_pause(last, 10, 50) for last in (0, 3, 10, 20, 40, 50)] == [10, 10, 20, 40, 50, 50]

@@ -9,7 +9,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from dwd.base.errors import InvalidArgument
-from dwd.base.sql_text import IDENTIFIER_CHARACTERS_MAX, identifier, placeholders
+from dwd.base.sql_text import IDENTIFIER_CHARACTERS_MAX, placeholders, quote_identifier
 from tests.support.sampling import examples
 
 NAMES = st.text(
@@ -31,7 +31,7 @@ def test_a_quoted_name_comes_back_as_one_column(engine):
         @example('a\\", 2 --')
         @example("x" * IDENTIFIER_CHARACTERS_MAX)
         def check(name):
-            answer = db.execute(f"SELECT {placeholders(1)} AS {identifier(name)}", [7])
+            answer = db.execute(f"SELECT {placeholders(1)} AS {quote_identifier(name)}", [7])
             assert ([column[0] for column in answer.description], answer.fetchall()) == ([name], [(7,)])
 
         check()
@@ -42,7 +42,7 @@ def test_a_quoted_name_comes_back_as_one_column(engine):
 )
 def test_a_name_is_refused_when_it_is_empty_or_long_or_holds_controls(name):
     with pytest.raises(InvalidArgument, match=r"sql\.invalid_name"):
-        identifier(name)
+        quote_identifier(name)
 
 
 def test_placeholders_are_as_many_as_asked_for():

@@ -4,7 +4,7 @@ import io
 
 import pytest
 
-from dwd.base.escaping import accept_any_character
+from dwd.base.escaping import escape_unencodable
 
 
 @pytest.mark.parametrize(
@@ -12,6 +12,6 @@ from dwd.base.escaping import accept_any_character
 )
 def test_output_keeps_or_names_every_character(encoding, written):
     stream = io.TextIOWrapper(io.BytesIO(), encoding=encoding, write_through=True)
-    accept_any_character(stream)
+    escape_unencodable(stream)
     stream.write("é€")
     assert stream.buffer.getvalue() == written

@@ -50,9 +50,9 @@ async def test_block_lists_stay_for_a_silent_node_until_a_device_fills() -> None
     answers = [SILENCE, PinAnswer(), SILENCE, PinAnswer(full_devices=(DeviceId(1),))]
     clock = ManualClock()
     guard = PinGuard(AsyncMock(side_effect=answers), clock)
-    assert not await guard.may_drain(GroupId(2))
+    assert not await guard.may_remove_block_lists(GroupId(2))
     clock.advance(10)
-    assert await guard.may_drain(GroupId(2))
+    assert await guard.may_remove_block_lists(GroupId(2))
 
 
 async def test_merge_closes_no_shard_while_a_list_is_loading() -> None:
@@ -75,14 +75,14 @@ async def test_drain_waits_for_block_lists_for_a_limited_time() -> None:
     clock = ManualClock()
     guard = PinGuard(AsyncMock(return_value=PinAnswer(is_loading=True)), clock)
     for expected in (False, False, True, True):
-        assert await guard.may_drain(GroupId(2)) is expected
+        assert await guard.may_remove_block_lists(GroupId(2)) is expected
         clock.advance(DRAIN_WAIT_SECONDS_MAX / 2)
 
 
 async def test_daemon_answers_for_its_workers() -> None:
     pins = PinRegistry()
     pins.workers.add(AsyncMock(return_value=decode_value(PinAnswer, encode_value(PINNED))))
-    assert await pins.answer(decode_value(PinQuery, encode_value(QUERY))) == PINNED
+    assert await pins.report_pins(decode_value(PinQuery, encode_value(QUERY))) == PINNED
     pins.workers.add(AsyncMock(side_effect=SILENCE))
     with pytest.raises(Unavailable):
-        await pins.answer(QUERY)
+        await pins.report_pins(QUERY)

@@ -14,7 +14,7 @@ from dwd.base.errors import Busy, InvalidArgument
 from dwd.base.ids import NodeId
 from dwd.base.policy import Criticality, Goal, Policy
 from dwd.blocks.placement.core.choice import choose, validate
-from dwd.blocks.placement.core.domains import Domains, even_domains
+from dwd.blocks.placement.core.domains import Domains, build_even_domains
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.reader import locations
 from tests.support.fakes.memory_blocks import MemoryCluster, NodeTopology
@@ -47,7 +47,7 @@ def fullest_zone(cluster: MemoryCluster, block: StoredBlock) -> int:
 
 
 def test_auto_chooses_what_keeps_the_goal_and_a_profile_that_breaks_it_is_refused() -> None:
-    low, zones = Policy(criticality=Criticality.LOW), even_domains(nodes=9, zones=3)
+    low, zones = Policy(criticality=Criticality.LOW), build_even_domains(nodes=9, zones=3)
     racks = Domains(zones=((1,) * 9,), racks=((3, 3, 3),))
     assert choose(low, zones).profile.scheme == "rs-4-1"
     assert choose(replace(low, goal=Goal.ZONE), zones).profile.scheme == "rs-2-1"

@@ -32,7 +32,7 @@ async def test_a_fragment_is_freed_when_its_request_is_refused() -> None:
 async def test_a_message_is_freed_when_one_of_its_answers_is_an_error() -> None:
     message = array("B", b"".join(wire.error_response(NotFound("blocks.no_such_fragment", "not here"))))
     kept, asked = weakref.ref(message), asyncio.Future[memoryview]()
-    answer = _Answer(asked, asyncio.Future, wire.decode_fetched, None, None)
+    answer = _Answer(asked, asyncio.Future, wire.decode_get_response, None, None)
     asked.set_result(memoryview(message))
     await asyncio.wait({answer})
     assert isinstance(answer.exception(), NotFound)

@@ -84,7 +84,7 @@ class Damage:
         )
 
     def _flip(self, device: Device, key: FragmentKey, *, in_head: bool) -> None:
-        place = device.volumes.place_of(key)
+        place = device.volumes.find_place(key)
         assert place is not None
         size = place.head if in_head else max(place.length, 1)
         at = place.offset + (0 if in_head else place.head) + self.chance.randrange(size)

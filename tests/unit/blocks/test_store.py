@@ -36,7 +36,7 @@ def holder(cluster: MemoryCluster, block, index: int) -> Device:
 
 def flip(device: Device, block, index: int, at: int) -> None:
     """Flip a byte of a fragment on disk."""
-    place = device.volumes.place_of(FragmentKey(block.block, index))
+    place = device.volumes.find_place(FragmentKey(block.block, index))
     assert place is not None
     path = device.volumes.policy.path(place.segment)
     with path.open("r+b") as file:

@@ -26,7 +26,7 @@ from dwd.net.rpc.bulk import dialer, listener
 from dwd.net.rpc.exchange.core.batches import BatchCodec
 from dwd.net.rpc.exchange.core.server import ServerLimits
 from dwd.runtime.clock import SystemClock
-from dwd.runtime.observability.otlp.spans import spans_of
+from dwd.runtime.observability.otlp.spans import decode_spans
 from dwd.runtime.observability.sampling import Kept
 from dwd.runtime.observability.tracing import Recording
 from tests.support.blocks.network import OWNER, fragment, one_device, wired
@@ -50,7 +50,7 @@ def store_over(cluster: MemoryCluster, remote: RemoteFragments) -> ErasureBlockS
 async def test_blocks_of_every_size_travel_when_nodes_speak_grpc(tmp_path: Path) -> None:
     async with wired(tmp_path) as (cluster, remote, _, _renew):
         store = store_over(cluster, remote)
-        store.latencies.write_slow_seconds = lambda _: 60.0  # type: ignore[method-assign]  # a busy machine is no fault
+        store.latencies.get_slow_write_seconds = lambda _: 60.0  # type: ignore[method-assign]  # a busy machine is no fault
         sizes = [1, 100, 65_537, 131_071, 131_072, 600_001, 2_000_001]
 
         async def one(size: int) -> None:
@@ -67,7 +67,7 @@ async def test_blocks_of_every_size_travel_when_nodes_speak_grpc(tmp_path: Path)
 async def test_no_fragment_is_lost_when_the_certificate_is_renewed_under_way(tmp_path: Path) -> None:
     async with wired(tmp_path) as (cluster, remote, _, renew):
         store = store_over(cluster, remote)
-        store.latencies.write_slow_seconds = lambda _: 60.0  # type: ignore[method-assign]  # a busy machine is no fault
+        store.latencies.get_slow_write_seconds = lambda _: 60.0  # type: ignore[method-assign]  # a busy machine is no fault
         seen = set()
 
         async def one(number: int) -> None:
@@ -266,7 +266,7 @@ async def test_trace_has_the_time_of_the_other_nodes_device_or_its_error(tmp_pat
             with pytest.raises(NotFound):
                 await remote.get(node, device.id, unknown.key, offset=0, length=100, deadline=deadline)
     assert bytes(got.content) == put.content
-    spans = spans_of(Kept(trace_id="1", began_unix_ns=1, encoded=root.encode()), "n1", {node: "n2"})
+    spans = decode_spans(Kept(trace_id="1", began_unix_ns=1, encoded=root.encode()), "n1", {node: "n2"})
     assert [(one.name, one.resource.attributes["service.instance.id"], one.status.description) for one in spans] == [
         ("request", "n1", None),
         ("blocks.fragment", "n1", None),
@@ -281,7 +281,7 @@ async def test_trace_has_the_time_of_the_other_nodes_device_or_its_error(tmp_pat
 async def test_write_succeeds_when_all_routes_change_under_it(tmp_path: Path, size: int) -> None:
     async with wired(tmp_path) as (cluster, remote, _, _renew):
         store, channels = store_over(cluster, remote), remote._channels
-        store.latencies.write_slow_seconds = lambda _: 60.0
+        store.latencies.get_slow_write_seconds = lambda _: 60.0
         known = channels._directory.known
         sound = dict(known)
         with socket.create_server(("127.0.0.1", 0)) as silent:

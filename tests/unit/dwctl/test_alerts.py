@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from dwctl.top.panels import panels
+from dwctl.top.panels import build_panels
 from dwctl.top.rates import Rates
 from dwctl.views.status_page import alerts_line
 from dwd.pb.admin.v1 import admin_pb2, diagnosis_pb2
@@ -128,7 +128,7 @@ def test_status_and_top_show_alerts() -> None:
         alerts_line(status) == "alerts: 1 critical, 2 muted (dwctl alert list); no notification channel is configured"
     )
     assert not alerts_line(admin_pb2.ClusterStatusReply())
-    shown = {one.name: one for one in panels(diagnosis_pb2.Overview(status=status, alerts=[ALERT]), Rates())}
+    shown = {one.name: one for one in build_panels(diagnosis_pb2.Overview(status=status, alerts=[ALERT]), Rates())}
     (row,) = shown["alerts"].rows
     assert [cell.text for cell in row.cells[:3]] == ["critical", "a1", "muted"]
     assert ("remedy", ALERT.command) in row.details()

@@ -142,7 +142,7 @@ def asks(command: Any) -> bool:
     return any("--yes" in parameter.opts for parameter in command.params)
 
 
-VERBS = dict(tree.verbs(tree.build_command_tree(command_tree())))
+VERBS = dict(tree.walk_runnable_commands(tree.build_command_tree(command_tree())))
 ASKING = [name for name, command in VERBS.items() if asks(command)]
 
 
@@ -250,5 +250,5 @@ def test_only_the_name_is_a_yes_when_something_is_destroyed(
 def test_a_verb_has_a_dry_run_unless_it_changes_nothing() -> None:
     without = {name for name, command in VERBS.items() if not any("--dry-run" in one.opts for one in command.params)}
     assert without <= named(READ), "it changes something: take it out of dwctl.cmdline.effects"
-    needless = {name for name in named(READ) & set(VERBS) if not effects.only_reads(name)}
+    needless = {name for name in named(READ) & set(VERBS) if not effects.is_read_only_command(name)}
     assert needless == {"layout plan"}, "it changes nothing: name it in dwctl.cmdline.effects"

@@ -19,7 +19,7 @@ from dwctl.cmdline import effects, tree
 from dwctl.cmdline.shared import PREFIX
 from dwctl.commands.blocks import device
 from dwctl.main import command_tree
-from dwctl.tables import names, table
+from dwctl.tables import list_row_identifiers, table
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from tests.support.cli.lines import lines
 from tests.support.cli.samples import SampleNode
@@ -109,7 +109,7 @@ def test_a_dry_run_changes_nothing_and_asks_nothing(stage: Path, changes: list[o
     every = [(line.verb, line.words, line.node()) for line in lines()]
     every += [(verb, examples(verb)[0], SampleNode()) for verb in effects.LOCAL]
     for verb, words, node in every:
-        if effects.only_reads(verb):
+        if effects.is_read_only_command(verb):
             continue
         ran = play([*(word for word in words if word != "--yes"), "--dry-run"], node)
         assert ran.out or ran.code == 4, (words, ran)
@@ -121,7 +121,7 @@ def test_a_dry_run_changes_nothing_and_asks_nothing(stage: Path, changes: list[o
 @pytest.mark.usefixtures("stage")
 def test_a_verb_that_only_reads_sends_no_change(changes: list[object]) -> None:
     for line in lines():
-        if effects.only_reads(line.verb):
+        if effects.is_read_only_command(line.verb):
             play(line.words, line.node())
             assert not changes, line.text
 
@@ -226,4 +226,7 @@ def test_every_command_has_a_man_page_that_groff_takes() -> None:
 
 
 def test_quiet_lists_devices_and_not_their_nodes() -> None:
-    assert names(table("devices", device.COLUMNS[:2], [("n1", "0a1b"), ("n1", "2c3d")])) == ["0a1b", "2c3d"]
+    assert list_row_identifiers(table("devices", device.COLUMNS[:2], [("n1", "0a1b"), ("n1", "2c3d")])) == [
+        "0a1b",
+        "2c3d",
+    ]

@@ -216,11 +216,11 @@ def test_node_is_meant_by_name_number_or_id(folder: DevFolder) -> None:
     folder.identity("n2").mkdir(parents=True)
     (folder.identity("n2") / "identity.json").write_text(json.dumps({"node_id": "00aa"}))
     plan = load_plan(folder)
-    assert {cluster.select(folder, plan, wanted).name for wanted in ("n2", "2", "00aa")} == {"n2"}
+    assert {cluster.select_node(folder, plan, wanted).name for wanted in ("n2", "2", "00aa")} == {"n2"}
     with pytest.raises(NotFound, match="n9"):
-        cluster.select(folder, plan, "n9")
+        cluster.select_node(folder, plan, "n9")
     with pytest.raises(NotFound):
-        cluster.select(folder, plan, "")
+        cluster.select_node(folder, plan, "")
 
 
 @pytest.mark.parametrize(("nodes", "regions"), [(0, 1), (3, 0), (3, 99), (-1, 1)])
@@ -280,7 +280,7 @@ def test_cluster_has_not_settled_when_a_device_waits_for_an_automatic_layout() -
 def test_door_for_postgresql_opens_only_while_the_cluster_is_down_and_stays_open(folder: DevFolder) -> None:
     started(folder, "n1")
     with pytest.raises(DwError, match="running without the PostgreSQL listener"):
-        cluster.up(folder, nodes=3, profile="auto", report=print, sql=True)
+        cluster.start_cluster(folder, nodes=3, profile="auto", report=print, sql=True)
     assign_sql_ports(folder, load_plan(folder))
     plan = load_plan(folder)
     write_config(folder, plan, plan.nodes[1])

@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 
 from dwctl.dev import federation, processes
-from dwctl.dev.federation_plan import RELAY, FederationSpec, plan_federation, region_names
+from dwctl.dev.federation_plan import RELAY, FederationSpec, parse_region_names, plan_federation
 from dwctl.dev.layout import DevFolder, load_plan, make_plan
-from dwctl.dev.selection import choose
+from dwctl.dev.selection import select_daemons
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.runtime.clock import SystemClock
 from tests.support.fakes.waiting import PATIENCE_SECONDS
@@ -91,26 +91,26 @@ def test_bytes_take_their_time_when_a_link_is_slow(folder: DevFolder, link: Link
 
 @pytest.mark.usefixtures("link")
 def test_down_ends_the_relay_and_link_says_so(folder: DevFolder, dwctl: Dwctl) -> None:
-    assert len(federation.down(folder)[0]) == 6
+    assert len(federation.stop_federation(folder)[0]) == 6
     ran = dwctl("dev", "link", "cut", "eu", "--dir", str(folder.root))
     assert (ran.code, "dwctl dev up" in ran.err) == (5, True)
 
 
 def test_a_region_or_one_of_its_nodes_is_chosen(folder: DevFolder) -> None:
-    assert (choose(folder, "us").names, choose(folder, "us/2").label) == (["n1", "n2"], "us/n2")
+    assert (select_daemons(folder, "us").names, select_daemons(folder, "us/2").label) == (["n1", "n2"], "us/n2")
     for wrong in ("n1", "us/n3", "us/"):
         with pytest.raises(NotFound):
-            choose(folder, wrong)
+            select_daemons(folder, wrong)
 
 
 def test_a_witness_never_founds_the_federation() -> None:
-    assert region_names("3", "eu") == ("us", "ap", "eu")
+    assert parse_region_names("3", "eu") == ("us", "ap", "eu")
 
 
 @pytest.mark.parametrize(("said", "witness"), [("eu", ""), ("eu,eu", ""), ("eu,../x", ""), ("2", "ap"), ("1", "eu")])
 def test_regions_that_cannot_be_made_are_refused(said: str, witness: str) -> None:
     with pytest.raises(InvalidArgument):
-        region_names(said, witness)
+        parse_region_names(said, witness)
 
 
 def test_no_federation_is_planned_over_a_cluster(tmp_path: Path) -> None:

@@ -70,7 +70,9 @@ def test_doctor_exits_by_the_gravest_finding(dwctl: Dwctl, node: Node, found: pb
 
 
 def test_command_can_be_pasted_when_the_terminal_is_narrow() -> None:
-    lines = ["".join(text for text, _ in line) for line in doctor_page.lines(report("warning"), 40, everything=True)]
+    lines = [
+        "".join(text for text, _ in line) for line in doctor_page.render_report(report("warning"), 40, everything=True)
+    ]
     first = next(number for number, line in enumerate(lines) if line.startswith("  do"))
     pasted = "\n".join(lines[first : lines.index("")]).removeprefix("  do").replace("\\\n", "")
     assert (max(map(len, lines)) <= 40, shlex.split(pasted, comments=True)) == (True, LONG.split())

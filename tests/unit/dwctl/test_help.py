@@ -39,7 +39,7 @@ def test_task_is_shown_alone_by_its_name_or_by_a_current_or_former_path(dwctl: D
 
 def test_every_listed_topic_can_be_shown(dwctl: Dwctl) -> None:
     for page, title, tasks in manual.contents():
-        assert manual.render_manual_page(manual.link_of(page)).startswith(f"# {title}")
+        assert manual.render_manual_page(manual.resolve_topic(page)).startswith(f"# {title}")
         assert {*main.GROUPS, *main.VERBS}.isdisjoint(tasks)
     assert dwctl("help", "schemas/README", "--help").out.startswith("# ")
 
@@ -53,13 +53,13 @@ def test_every_link_of_an_alert_and_every_former_path_leads_to_its_text() -> Non
     for link in {*former, *(rule.runbook.removeprefix("docs/") for rule in all_rules())}:
         topic = help_command(f"docs/{link}").split()[-1]
         assert topic not in {*main.GROUPS, *main.VERBS}
-        assert manual.link_of(topic) == link
+        assert manual.resolve_topic(topic) == link
 
 
 def test_every_topic_that_a_message_names_exists() -> None:
     sources = (path.read_text() for folder in ("dwd", "dwctl") for path in (ROOT / folder).rglob("*.py"))
     topics = {topic for text in sources for topic in re.findall(r"`dwctl help ([a-z][^` ]*)`", text)}
-    assert len([manual.link_of(topic) for topic in topics - {"topics"}]) > 3
+    assert len([manual.resolve_topic(topic) for topic in topics - {"topics"}]) > 3
 
 
 @pytest.mark.slow

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from dwctl.commands.features.metrics.figures import format_metric_value
-from dwctl.commands.features.metrics.graph import graph
+from dwctl.commands.features.metrics.graph import render_graph
 from dwctl.commands.features.metrics.plot import Curve, plot
 from dwctl.top import past
 from dwd.pb.admin.v1 import events_pb2
@@ -81,7 +81,7 @@ def test_line_breaks_at_a_gap() -> None:
 def test_graph_fits_the_terminal_whatever_the_values(width: int, values: tuple[float | None, ...]) -> None:
     found = reply(*(series(f"n{number}\x1b[2J", *values) for number in range(8)))
     for coloured in (True, False):
-        drawn = texts(graph(found, width=width, rows=13, coloured=coloured))
+        drawn = texts(render_graph(found, width=width, rows=13, coloured=coloured))
         assert max(map(len, drawn)) <= width
         assert ("\x1b" in "".join(drawn), drawn[-1][:19]) == (False, "2 series with lower")
 

@@ -62,7 +62,7 @@ def test_node_says_why_it_leads_nothing_when_its_clock_or_disk_is_at_fault() -> 
     found = status(group(1, hibernating=True))
     found.nodes[0].clock_off, found.nodes[0].clock_offset_seconds = True, -1.5
     found.nodes[1].disk_slow, found.nodes[1].sync_seconds = True, 0.2
-    assert raft_page.reasons(found) == [
+    assert raft_page.list_raft_problems(found) == [
         "node n1: its clock is 1.5 s behind the other nodes; it cannot lead a group",
         "node n2: its log disk is slow (p99 200 ms); it transfers leadership to other nodes",
     ]
@@ -77,7 +77,7 @@ def test_troubles_are_told_in_words() -> None:
         member(2, state="quarantined", own=pb.RaftReplica(quarantined="its rows differ")),
         member(3, state="failed", own=pb.RaftReplica(failed="rotten (x.y)")),
     )
-    assert raft_page.reasons(status(group(1, *members))) == [
+    assert raft_page.list_raft_problems(status(group(1, *members))) == [
         "group 1: the replica on n2 is quarantined: its rows differ",
         "group 1: the replica on n3 is failed: rotten (x.y)",
     ]
@@ -86,7 +86,7 @@ def test_troubles_are_told_in_words() -> None:
 def test_node_that_is_down_is_told_once_when_it_has_replicas_of_many_groups() -> None:
     found = status(*(group(n, member(1, state="leader"), member(2, state="unreachable")) for n in range(20)))
     found.nodes[1].state = "down"
-    assert raft_page.reasons(found) == ["node n2 is down"]
+    assert raft_page.list_raft_problems(found) == ["node n2 is down"]
 
 
 def test_joint_hibernating_and_pinned_groups_are_counted_and_marked() -> None:

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from dwctl.releases import describe_release_mismatch, unknown_call
+from dwctl.releases import describe_release_mismatch, unsupported_method_error
 from dwd.base.errors import Conflict, DeadlineExceeded, DwError, Unavailable
 from dwd.base.version import VERSION
 from dwd.pb.admin.v1 import jobs_pb2 as pb
@@ -110,5 +110,5 @@ def test_it_is_said_which_side_is_older() -> None:
     )
     assert f"dwctl {VERSION} is older than the node (dwd 99.0.0)" in describe_release_mismatch("99.0.0")
     assert f"dwctl {VERSION} is newer than the node (dwd 0.0.9)" in describe_release_mismatch("0.0.9")
-    assert unknown_call("99.0.0", "").hint == "install dwctl 99.0.0"
-    assert f"an older dwd (0.0.9; dwctl is {VERSION})" in unknown_call("0.0.9", "").message
+    assert unsupported_method_error("99.0.0", "").hint == "install dwctl 99.0.0"
+    assert f"an older dwd (0.0.9; dwctl is {VERSION})" in unsupported_method_error("0.0.9", "").message

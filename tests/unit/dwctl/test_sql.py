@@ -122,7 +122,7 @@ def test_arrow_that_breaks_off_cannot_be_read(capsysbinary: pytest.CaptureFixtur
     rows, stream = pa.table({"n": [1]}), io.BytesIO()
     writer = pa.ipc.new_stream(stream, rows.schema)
     writer.write_table(rows)
-    printer = results.printer_for(Output(), arrow=True, plan=False)
+    printer = results.create_printer(Output(), arrow=True, plan=False)
     printer.add(stream.getvalue())
     printer.break_off()
     assert pa.ipc.open_stream(stream.getvalue()).read_all() == rows, "merely stopping would go unnoticed"

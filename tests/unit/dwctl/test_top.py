@@ -8,8 +8,8 @@ import pytest
 from rich.cells import cell_len
 
 from dwctl.top import cells
-from dwctl.top.live import picture_of
-from dwctl.top.page import Picture, page
+from dwctl.top.live import build_picture
+from dwctl.top.page import Picture, render_screen
 from dwctl.top.rates import Flow, Rates
 from dwctl.top.screen import decode_keys
 from dwctl.top.view import View
@@ -48,14 +48,14 @@ def overview(seconds: int, *, nodes: int = 12) -> pb.Overview:
 def picture() -> Picture:
     rates = Rates()
     rates.update(overview(100))
-    return picture_of(overview(102), rates)
+    return build_picture(overview(102), rates)
 
 
 def seen(*keys: str, width: int = 80, height: int = 24) -> list[str]:
     view, known = View(), picture()
     for key in keys:
-        view.press(key, known.panels)
-    return ["".join(text for text, _ in line) for line in page(known, view, width, height)]
+        view.handle_key(key, known.panels)
+    return ["".join(text for text, _ in line) for line in render_screen(known, view, width, height)]
 
 
 def chosen(lines: list[str]) -> list[str]:

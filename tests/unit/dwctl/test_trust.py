@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from dwctl.context import ClusterContext, read_cluster
-from dwctl.trust import is_certificate_of, learn_authorities, merge, trust_file
+from dwctl.trust import is_certificate_of, merge, trust_file, update_trusted_cas
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import ClusterId
 from dwd.net.pki.authority import create_authority
@@ -35,10 +35,10 @@ def context(tmp_path: Path) -> ClusterContext:
 
 
 def test_a_new_authority_is_trusted_and_a_dropped_one_is_not(context: ClusterContext) -> None:
-    assert not learn_authorities(context, FIRST)
-    assert learn_authorities(context, FIRST + SECOND)
+    assert not update_trusted_cas(context, FIRST)
+    assert update_trusted_cas(context, FIRST + SECOND)
     assert context.authority.read_bytes() == FIRST + SECOND
-    assert learn_authorities(context, SECOND)
+    assert update_trusted_cas(context, SECOND)
     assert context.authority.read_bytes() == SECOND
     assert context.authority.stat().st_mode & 0o077 == 0
 
@@ -72,10 +72,10 @@ def test_a_file_of_a_node_is_trusted_instead(context: ClusterContext, tmp_path: 
 
 @pytest.mark.parametrize("told", [b"", b"no certificate"])
 def test_what_is_no_certificate_changes_nothing(context: ClusterContext, told: bytes) -> None:
-    assert not learn_authorities(context, told)
+    assert not update_trusted_cas(context, told)
     assert context.authority.read_bytes() == FIRST
 
 
 def test_a_file_that_cannot_be_written_is_no_failure(context: ClusterContext) -> None:
     context.authority.unlink()
-    assert not learn_authorities(context, SECOND)
+    assert not update_trusted_cas(context, SECOND)

@@ -13,7 +13,7 @@ import pytest
 from dwctl import live_view
 from dwctl.commands.features.upgrade import launch
 from dwctl.context import ClusterContext, read_cluster
-from dwctl.plans import plan_seconds
+from dwctl.plans import planning_timeout
 from dwctl.releases import describe_release_mismatch
 from dwctl.upgrades.page import STAGES
 from dwd.base.errors import Unavailable
@@ -78,7 +78,7 @@ def test_the_words_of_dwctl_are_those_of_the_daemon() -> None:
 
 
 def test_dwctl_waits_longer_for_a_plan_than_pre_flight_may_take() -> None:
-    assert plan_seconds("upgrade.roll") > SOURCE_SECONDS + RELEASE_SECONDS
+    assert planning_timeout("upgrade.roll") > SOURCE_SECONDS + RELEASE_SECONDS
 
 
 def test_every_option_of_start_reaches_the_order(dwctl: Dwctl, node: Node) -> None:

@@ -30,7 +30,7 @@ class World:
         yield iter(self.answers.pop(0))
 
     def follow(self, count: int) -> list[Any]:
-        return list(islice(live_view.follow(self.connect, ask), count))
+        return list(islice(live_view.poll_cluster(self.connect, ask), count))
 
 
 def ask(client: Any) -> str:

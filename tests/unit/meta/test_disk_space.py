@@ -89,7 +89,7 @@ async def test_ballast_is_released_when_another_program_fills_the_disk() -> None
         assert (disk.free, disk.is_full) == (freed, True)
     filler.truncate(0)
     await disk.refresh()
-    assert (len(files.read(BALLAST)), disk.is_low, disk.why_full()) == (64 * KIB, False, "")
+    assert (len(files.read(BALLAST)), disk.is_low, disk.explain_if_full()) == (64 * KIB, False, "")
 
 
 async def report(node: Node, free: int, reusable: int = 0) -> None:

@@ -126,7 +126,7 @@ def test_full_disk_at_a_sync_invites_a_retry_only_when_the_file_is_discarded(
         file.sync()
     assert not isinstance(raised.value, NoSpace)
     with pytest.raises(NoSpace):
-        shard.machine.mirrors.advance([GroupId(2)])
+        shard.machine.mirrors.copy_next_pages([GroupId(2)])
     assert not shard.machine.mirrors
     with pytest.raises(NoSpace):
         IncomingFile(tmp_path / "file").finish(0, b"")

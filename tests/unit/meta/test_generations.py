@@ -102,7 +102,7 @@ def test_nothing_comes_back_when_the_power_fails_after_everything_was_discarded(
     generations.make_live(database)
     generations.discard()
     files.power_loss(SeededRng(seed))
-    assert generations.databases() == []
+    assert generations.list_databases() == []
     assert generations.live() is None
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from dwd.base.errors import Busy, Conflict, DwError
 from dwd.meta.core import idempotency
-from dwd.meta.core.idempotency import Once, receipt_of
+from dwd.meta.core.idempotency import Once, extract_earlier_receipt
 from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.outcome import Outcome
 from dwd.meta.core.receipt import Receipt
@@ -40,7 +40,7 @@ def answers(group: Group) -> int:
 def first(outcome: Outcome) -> Receipt:
     """What the request came to before."""
     assert isinstance(outcome, DwError)
-    found = receipt_of(outcome)
+    found = extract_earlier_receipt(outcome)
     assert found is not None
     return found
 

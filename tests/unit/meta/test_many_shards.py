@@ -13,7 +13,7 @@ import pytest
 from dwd.meta.core.control.rows import shard_key
 from dwd.meta.core.shard.commands import CreateUpload, PutObject
 from dwd.meta.core.shard.queries import HeadObject, ListObjects, ListUploads
-from dwd.meta.usage import usage
+from dwd.meta.usage import iter_bucket_usage
 from tests.support.meta.shards import KEYS, STARTS, Shards
 
 PREFIXES = ("", "a", "t", "t/", "t/t", "tz", "none")
@@ -104,7 +104,7 @@ async def test_only_the_shards_of_the_prefix_are_asked(shards: Shards) -> None:
 
 async def held(shards: Shards, *buckets: str) -> dict[str, int]:
     found = Counter[str]()
-    async for one in usage(shards.client, buckets, deadline=0):
+    async for one in iter_bucket_usage(shards.client, buckets, deadline=0):
         found[one.bucket] += one.objects
     return dict(found)
 

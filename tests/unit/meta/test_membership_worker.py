@@ -14,7 +14,7 @@ from dwd.base.errors import Busy, Conflict, Corrupt, DwError, OutcomeUnknown, Un
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, NodeId, ReplicaId, Stamp
 from dwd.meta.core.audit.commands import FOUNDED_KIND
 from dwd.meta.core.control.rows import Domain, Liveness, NodeAddresses, NodeRow
-from dwd.meta.core.pins import Pin, encode_pin, setting_of
+from dwd.meta.core.pins import Pin, encode_pin, pin_setting_name
 from dwd.meta.workers.membership import (
     REFUSED_SECONDS_MAX,
     REFUSED_SECONDS_MIN,
@@ -150,7 +150,7 @@ async def test_witness_comes_back_as_one_when_its_replica_is_lost() -> None:
     configuration = Configuration(members=(*three[:2], replace(three[2], role=MemberRole.WITNESS)))
     cluster = Cluster({ONE: configuration}, [row(n) for n in (1, 2, 3)])
     roles = {NodeId(1): MemberRole.VOTER, NodeId(2): MemberRole.VOTER, NodeId(3): MemberRole.WITNESS}
-    cluster.settings[setting_of(ONE)] = encode_pin(Pin(group=ONE, roles=roles))
+    cluster.settings[pin_setting_name(ONE)] = encode_pin(Pin(group=ONE, roles=roles))
     cluster.absent = {NodeId(3): Absence.UNKNOWN}
     assert await cluster.worker.work() is Progress.BUSY
     assert cluster.done[0] == ("create witness", ONE, 3)

@@ -21,7 +21,7 @@ from dwd.base.errors import (
 from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.core.control import operators
 from dwd.meta.core.control.commands import AddOperator, InitialiseCluster, RenewOperator, RevokeOperator, SetSetting
-from dwd.meta.core.control.operators import FOUNDER, FOUNDER_SETTING, VERSION, founder_setting
+from dwd.meta.core.control.operators import FOUNDER, FOUNDER_SETTING, VERSION, format_founder_setting
 from dwd.meta.core.control.queries import ListOperators
 from dwd.meta.core.control.rows import OperatorRow, Role, ShardRange, Standing
 from dwd.meta.core.migrations.commands import SetVersion
@@ -49,7 +49,7 @@ def founded(path: Path, **setting: Any) -> Group:
         )
     )
     if setting:
-        group.send(SetSetting(name=FOUNDER_SETTING, value=founder_setting(**setting)))
+        group.send(SetSetting(name=FOUNDER_SETTING, value=format_founder_setting(**setting)))
     return group
 
 

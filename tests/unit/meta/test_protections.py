@@ -81,7 +81,7 @@ def test_label_stays_when_its_class_was_put_on_hold_meanwhile(pair: list[Control
     place(pair[0], "case", name)
     pair[1].edit("bkt", UNLABELLED)
     found = agreed(pair)
-    assert found.hold_on(found.classes_of("key", {}))
+    assert found.find_hold(found.classes_of("key", {}))
 
 
 def test_label_stays_when_a_hold_for_all_buckets_has_met_it_in_a_third_region(tmp_path: Path) -> None:
@@ -167,7 +167,8 @@ def test_region_below_version_19_loses_and_ends_nothing(tmp_path: Path) -> None:
         index = us.machine.position().index
         us.merge(
             *us.reader.run_in_transaction(
-                lambda r: [shared.find_unapplied_account(r, one) for one in shared.names(r)], index_min=index
+                lambda r: [shared.find_unapplied_account(r, one) for one in shared.list_protected_names(r)],
+                index_min=index,
             )
         )
         assert (us.classes("bkt"), us.setting("compliance.soc2")) == (eu.classes("bkt"), "on")

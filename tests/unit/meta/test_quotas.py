@@ -110,7 +110,7 @@ def control(tmp_path: Path) -> Iterator[Group]:
 
 def quota(control: Group, holder: Holder, name: str) -> Quota:
     position = control.machine.position().index
-    return control.reader.run_in_transaction(lambda reader: quotas.quota(reader, holder, name), index_min=position)
+    return control.reader.run_in_transaction(lambda reader: quotas.read_quota(reader, holder, name), index_min=position)
 
 
 def test_quota_is_kept_until_it_is_taken_back_or_its_holder_goes(control: Group) -> None:

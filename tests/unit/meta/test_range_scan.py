@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from dwd.base.header_format import HeaderParts, join_headers
+from dwd.base.header_format import HeaderParts, encode_header_parts
 from dwd.base.versions import Versioning
 from dwd.meta import range_scan
 from dwd.meta.core.control.rows import shard_key
@@ -90,7 +90,9 @@ def test_scan_leaves_out_the_rows_that_a_shard_has_still_to_trim(tmp_path: Path)
 
 
 def test_headers_are_told_as_cells_unless_their_key_is_the_customers(shard: Group) -> None:
-    headers = join_headers(HeaderParts("a/b", {}, {"m": 'ä"\0'}, {"tags": {"t": ""}, "class": "COLD", "access": "x"}))
+    headers = encode_header_parts(
+        HeaderParts("a/b", {}, {"m": 'ä"\0'}, {"tags": {"t": ""}, "class": "COLD", "access": "x"})
+    )
     shard.send(replace(PUT, key="d/told", headers=headers))
     shard.send(replace(PUT, key="plain"))
     shard.send(replace(PUT, key="sealed", headers=headers, sealing=b"\1\3rest"))
@@ -109,7 +111,7 @@ def test_headers_are_told_as_cells_unless_their_key_is_the_customers(shard: Grou
 
 def test_page_is_cut_when_its_rows_are_large(shard: Group) -> None:
     for number in range(100):
-        shard.send(replace(PUT, key=f"{number:03}", headers=join_headers(HeaderParts("t" * 8000, {}, {}, {}))))
+        shard.send(replace(PUT, key=f"{number:03}", headers=encode_header_parts(HeaderParts("t" * 8000, {}, {}, {}))))
 
     page = shard.ask(replace(EVERYTHING, facts=(ObjectFact.HEADERS,) * 6))
 

@@ -472,7 +472,7 @@ def test_history_counts_as_lost_when_a_change_names_a_block_that_the_sibling_has
         parts: Any = SimpleNamespace(meta=store.meta, deadline=store.site.soon)
         hold = Hold(parts, "h/1", store.meta.shards())
         with pytest.raises(Conflict, match=HISTORY_LOST):
-            await hold.changes(hold.shards, since, Stamp(1 << 62), 1 << 20)
+            await hold.read_changes(hold.shards, since, Stamp(1 << 62), 1 << 20)
 
     run(story)
 
@@ -527,10 +527,10 @@ def test_mirror_has_what_was_written_after_it_caught_up(tmp_path: Path) -> None:
     for number in range(PAGES_A_STEP // 3):
         group.send(put(key=f"k{number}"))
     mirrors, child = group.machine.mirrors, GroupId(2)
-    assert [mirrors.advance([child]) for _ in range(2)] == [False, True]
+    assert [mirrors.copy_next_pages([child]) for _ in range(2)] == [False, True]
     group.send(put(key="k0", etag="other")), group.send(put(key="new"))
     group.machine.checkpoint(), group.machine.rest()
-    assert mirrors.advance([child]), "it did not begin anew"
+    assert mirrors.copy_next_pages([child]), "it did not begin anew"
     assert content_hash(mirrors.finish(child)) == content_hash(group.machine.live.path)
     group.close()
 

@@ -13,7 +13,7 @@ from dwd.base.errors import NotFound
 from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex, NodeId
 from dwd.meta.core.control.commands import BeginDeleteBucket, CreateBucket, CreateUser, SetNodeLiveness
 from dwd.meta.core.control.queries import GetBucket
-from dwd.meta.core.control.read import deleting_buckets
+from dwd.meta.core.control.read import list_deleting_buckets
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.shard.commands import (
@@ -122,7 +122,7 @@ class Client:
     @property
     def view(self) -> Any:
         control = self.groups[CONTROL_GROUP]
-        rows = control.reader.run_in_transaction(deleting_buckets, index_min=control.machine.position().index)
+        rows = control.reader.run_in_transaction(list_deleting_buckets, index_min=control.machine.position().index)
         return SimpleNamespace(deleting_buckets=lambda: rows, topology=lambda: SimpleNamespace(shard_map=ONE_SHARD))
 
     def leads(self, group: GroupId) -> bool:

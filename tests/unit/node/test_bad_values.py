@@ -22,7 +22,7 @@ def test_no_value_of_any_parameter_ends_in_a_traceback(tmp_path: Path, monkeypat
     stay_inside(monkeypatch, tmp_path, "dwd.node.main.run_daemon", "socket.socket.bind", "asyncio.run", "os.setuid")
     monkeypatch.setattr("os.environ", {"HOME": str(tmp_path)})
     crashes, root = Crashes(), typer.main.get_command(cli.app)
-    for verb, command in tree.verbs(root):
+    for verb, command in tree.walk_runnable_commands(root):
         valued = [one for one in command.params if not getattr(one, "is_flag", False)]
         usual = {one.opts[0]: "file" for one in valued if one.required}
         usual |= {one.opts[0]: "here" for one in valued if one.opts[0] in {"--slots", "--dir"}}

@@ -17,7 +17,7 @@ from dwd.net.pki import identity
 from dwd.node.cli import app
 from dwd.node.config.load import load
 from dwd.node.config.settings import Settings
-from dwd.node.data_dir.paths import claim_data, paths_of
+from dwd.node.data_dir.paths import lock_data_dir, paths_of
 from dwd.node.setup.check import find_config_faults
 from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.config.paths import Paths
@@ -56,7 +56,7 @@ def test_ports_are_no_fault_when_this_nodes_own_daemon_has_them(tmp_path: Path) 
         init(settings)
         assert places(settings) == ["listen.s3"]
         cluster, node = own(paths_of(settings))
-        claim = claim_data(OsFiles(), paths_of(settings), cluster=cluster, node=node)
+        claim = lock_data_dir(OsFiles(), paths_of(settings), cluster=cluster, node=node)
         assert places(settings) == []  # it is this process that listens, and that claimed the data
         claim.release()
         assert places(settings) == ["listen.s3"]
@@ -69,7 +69,7 @@ def test_a_port_is_a_fault_when_somebody_else_has_it_though_the_daemon_runs(
         settings = settings_of(tmp_path / "n1", port)
         init(settings)
         cluster, node = own(paths_of(settings))
-        claim = claim_data(OsFiles(), paths_of(settings), cluster=cluster, node=node)
+        claim = lock_data_dir(OsFiles(), paths_of(settings), cluster=cluster, node=node)
         monkeypatch.setattr("dwd.node.setup.check.listening_ports", lambda _process: frozenset({1}))
         assert places(settings) == ["listen.s3"]
         claim.release()
@@ -81,7 +81,7 @@ def test_data_of_another_node_are_a_fault(tmp_path: Path) -> None:
     init(second)
     paths = paths_of(first)
     cluster, node = own(paths)
-    claim_data(OsFiles(), paths, cluster=cluster, node=node).release()
+    lock_data_dir(OsFiles(), paths, cluster=cluster, node=node).release()
     assert places(first) == []
     mixed = load(
         None,
@@ -100,7 +100,7 @@ def test_data_of_another_node_are_a_fault(tmp_path: Path) -> None:
 def test_a_lock_is_nobodys_when_it_was_given_back(tmp_path: Path) -> None:
     paths = Paths(identity=tmp_path / "identity", data=tmp_path / "data")
     assert lock_holder(paths.lock) is None
-    claim = claim_data(OsFiles(), paths, cluster=ClusterId("ab" * 16), node=NodeId(SystemRng().bits(63)))
+    claim = lock_data_dir(OsFiles(), paths, cluster=ClusterId("ab" * 16), node=NodeId(SystemRng().bits(63)))
     assert lock_holder(paths.lock) == os.getpid()
     claim.release()
     assert lock_holder(paths.lock) is None

@@ -268,7 +268,7 @@ async def test_clone_is_not_used_beside_its_original(site, d0, d1, clone_is_at_t
         unmount(d0), unmount(d1), mount(d0, d1), mount(d1, d0)
         original, clone = d0, d1
     await site.start(d0, d1)
-    assert [opened.path for opened in site.devices.open_devices()] == [original]
+    assert [opened.path for opened in site.devices.list_open_devices()] == [original]
     assert f"is a copy of device {hex_id(device)}" in site.devices.list_unused()[str(clone)]
 
 
@@ -391,7 +391,7 @@ async def test_older_clone_does_not_take_over_while_its_original_is_unmounted(si
     assert "is an older copy" in site.devices.list_unused()[str(d1)]
     mount(d0, d0)
     await site.settle()
-    assert [opened.path for opened in site.devices.open_devices()] == [d0]
+    assert [opened.path for opened in site.devices.list_open_devices()] == [d0]
 
 
 async def test_record_names_a_moved_device_once(site, d0, d1):
@@ -443,5 +443,5 @@ async def test_devices_open_without_a_monitor_as_in_1_2(site, d0):
     opener = DeviceOpener(setup, [DeviceSettings(path=d0)])
     site.stack.push_async_callback(host.close)
     devices = await open_devices(setup, opener)
-    assert [opened.id for opened in devices.open_devices()] == [device]
+    assert [opened.id for opened in devices.list_open_devices()] == [device]
     assert await opener.has_marker(opener.slots[0])

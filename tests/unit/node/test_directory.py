@@ -303,7 +303,7 @@ def test_a_nodes_own_word_is_called_before_control_knows_it_and_kept_until_contr
     membership = Membership(NodeId(1), {}, hints)
     membership.update(members(1, 2))
     before = membership.address(NodeId(2))
-    hints.learn(Hint(node=NodeId(2), address="elsewhere:7400", incarnation=3))
+    hints.record_announcement(Hint(node=NodeId(2), address="elsewhere:7400", incarnation=3))
     assert membership.address(NodeId(2)) == "elsewhere:7400"
     assert membership.addresses()[NodeId(2)] == "elsewhere:7400"
     assert membership.get_committed_addresses()[NodeId(2)] == before

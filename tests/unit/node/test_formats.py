@@ -27,7 +27,7 @@ from dwd.node.config.load import load
 from dwd.node.data_dir import formats
 from dwd.node.data_dir.data_marker import read_marker, write_marker
 from dwd.node.data_dir.formats import FORMATS, MIGRATIONS
-from dwd.node.data_dir.paths import claim_data, paths_of
+from dwd.node.data_dir.paths import lock_data_dir, paths_of
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.os_files import OsFiles
 from tests.golden.nodes import RELEASES, unpack
@@ -62,7 +62,7 @@ class Golden:
 
     def claim(self) -> Any:
         node = NodeId(parse_hex_id(self.marker.node))
-        return claim_data(OsFiles(), self.paths, cluster=ClusterId(self.marker.cluster), node=node)
+        return lock_data_dir(OsFiles(), self.paths, cluster=ClusterId(self.marker.cluster), node=node)
 
     def contents(self) -> dict[Path, bytes]:
         """SQLite's shared memory is no content, and neither is an empty file."""

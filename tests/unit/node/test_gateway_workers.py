@@ -253,7 +253,7 @@ def test_totals_stay_and_gauges_go_when_a_worker_ends(monkeypatch: pytest.Monkey
     monkeypatch.setattr(metrics, "_instruments", {})
     with closing(IncrementMerger(gateway_worker=1)) as absorber:
         for one in told:
-            absorber.absorb(one)
+            absorber.merge_increments(one)
         assert list(metrics.gauge("level", "").readings()) == [(5, (("gateway_worker", "1"),))]
     assert not list(metrics.gauge("level", "").readings())
     assert metrics.counter("sum", "").values() == {(("status", "200"),): 4}

@@ -130,7 +130,7 @@ def prepare(cluster: JobCluster) -> None:
 
 def check(cluster: JobCluster, _row: JobRow) -> None:
     tx = cluster.machines[CONTROL_GROUP].tx
-    present = keyring_version.present_version(tx)
+    present = keyring_version.read_keyring_version(tx)
     assert present == 2
     topology = read.topology(tx)
     for node in cluster.nodes:

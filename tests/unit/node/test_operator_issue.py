@@ -28,7 +28,7 @@ async def test_context_has_the_present_addresses_when_the_cluster_lists_the_form
     )
     monkeypatch.setattr(operator_issue, "ask_for_operator", AsyncMock(return_value=admitted))
     monkeypatch.setattr(operator_issue.identities, "load", Mock(return_value=Mock(node_id=NodeId(1))))
-    await operator_issue.issue(settings, "ann", "admin", tmp_path, clock=SystemClock())
+    await operator_issue.issue_operator_certificate(settings, "ann", "admin", tmp_path, clock=SystemClock())
     own, other = json.loads((tmp_path / "cluster.json").read_text())["nodes"]
     assert [own[name] for name in former] == ["127.0.0.1:7400", "0.0.0.0:7481", "127.0.0.1:7490"]
     assert {name: other[name] for name in former} == former

@@ -6,7 +6,7 @@ import pytest
 
 from dwd.base.errors import Conflict, Corrupt, DwError, StorageFailed, VersionRefused
 from dwd.base.ids import ClusterId, NodeId
-from dwd.node.data_dir.paths import DataClaim, claim_data
+from dwd.node.data_dir.paths import DataClaim, lock_data_dir
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles
 
@@ -14,7 +14,7 @@ CLUSTER = ClusterId("ab" * 16)
 
 
 def claim(paths: Paths, *, cluster: ClusterId = CLUSTER, node: int = 1) -> DataClaim:
-    return claim_data(OsFiles(), paths, cluster=cluster, node=NodeId(node))
+    return lock_data_dir(OsFiles(), paths, cluster=cluster, node=NodeId(node))
 
 
 def test_empty_directory_is_marked_and_claimed_again(paths: Paths) -> None:

@@ -14,7 +14,7 @@ from dwd.net.keys.access_keys import AccessKey
 from dwd.node.config.load import load
 from dwd.node.config.settings import Settings
 from dwd.node.setup.desired_state import DesiredState, read_desired_state
-from dwd.node.setup.quickstart import prepare
+from dwd.node.setup.quickstart import prepare_store
 from dwd.runtime.clock import SystemClock, SystemRng
 
 
@@ -24,7 +24,7 @@ def listen() -> dict[str, str]:
 
 
 def make(folder: Path, listen: dict[str, str]) -> Settings:
-    return prepare(folder, listen, {}, clock=SystemClock(), rng=SystemRng())
+    return prepare_store(folder, listen, {}, clock=SystemClock(), rng=SystemRng())
 
 
 def test_store_keeps_its_key_and_addresses_when_started_again(tmp_path: Path, listen: dict[str, str]) -> None:
@@ -38,7 +38,7 @@ def test_store_keeps_its_key_and_addresses_when_started_again(tmp_path: Path, li
     with pytest.raises(Conflict, match="a different address"):
         make(folder, {"s3": "127.0.0.1:9"})
     with pytest.raises(Conflict, match="without MinIO compatibility"):
-        prepare(folder, {}, {}, clock=SystemClock(), rng=SystemRng(), minio_compatible=True)
+        prepare_store(folder, {}, {}, clock=SystemClock(), rng=SystemRng(), minio_compatible=True)
 
 
 def test_first_keys_are_kept_when_the_store_was_moved_away(tmp_path: Path, listen: dict[str, str]) -> None:

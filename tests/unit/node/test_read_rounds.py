@@ -57,14 +57,14 @@ async def daemon() -> AsyncIterator[Daemon]:
 
 
 async def wait_until_heard(*workers: RoundClient) -> None:
-    await asyncio.gather(*(worker.join(HEALTHY_SHARD, NEVER) for worker in workers))
+    await asyncio.gather(*(worker.request_index(HEALTHY_SHARD, NEVER) for worker in workers))
 
 
 async def test_read_never_joins_a_round_that_has_left(daemon: Daemon) -> None:
     worker = await daemon.start_worker()
-    early = [worker.join(SHARD, NEVER) for _ in range(2)]
+    early = [worker.request_index(SHARD, NEVER) for _ in range(2)]
     first_round = await daemon.rounds.get()
-    late = worker.join(SHARD, NEVER)
+    late = worker.request_index(SHARD, NEVER)
     first_round.set_result(1)
     assert (await asyncio.gather(*early), late.done()) == ([1, 1], False)
     await daemon.answer(2)
@@ -73,10 +73,10 @@ async def test_read_never_joins_a_round_that_has_left(daemon: Daemon) -> None:
 
 async def test_late_workers_share_the_next_round_when_the_first_worker_has_died(daemon: Daemon) -> None:
     first, *others = [await daemon.start_worker() for _ in range(17)]
-    first.join(SHARD, NEVER)
+    first.request_index(SHARD, NEVER)
     first_round = await daemon.rounds.get()
     daemon.sockets[0].cut()
-    cancelled, *reads = [worker.join(SHARD, NEVER) for worker in others for _ in range(10)]
+    cancelled, *reads = [worker.request_index(SHARD, NEVER) for worker in others for _ in range(10)]
     await wait_until_heard(*others)
     cancelled.cancel()
     first_round.set_result(1)
@@ -87,14 +87,14 @@ async def test_late_workers_share_the_next_round_when_the_first_worker_has_died(
 @pytest.mark.parametrize("error", [NotLeader("raft.not_leader", "no leader", leader_node=3), KeyError()])
 async def test_all_waiting_reads_fail_and_later_ones_work_when_a_round_fails(daemon: Daemon, error: Exception) -> None:
     workers = [await daemon.start_worker() for _ in range(2)]
-    reads = [workers[0].join(SHARD, NEVER)]
+    reads = [workers[0].request_index(SHARD, NEVER)]
     failing = await daemon.rounds.get()
-    reads += [worker.join(SHARD, NEVER) for worker in workers]
+    reads += [worker.request_index(SHARD, NEVER) for worker in workers]
     await wait_until_heard(*workers)
     failing.set_exception(error)
     failures = await asyncio.gather(*reads, return_exceptions=True)
     assert set(map(type, failures)) == {NotLeader if isinstance(error, NotLeader) else DwError}
-    assert await asyncio.gather(workers[0].join(SHARD, NEVER), daemon.answer(5)) == [5, None]
+    assert await asyncio.gather(workers[0].request_index(SHARD, NEVER), daemon.answer(5)) == [5, None]
 
 
 async def test_late_answer_serves_nobody_when_its_reads_gave_up(
@@ -103,9 +103,9 @@ async def test_late_answer_serves_nobody_when_its_reads_gave_up(
     monkeypatch.setattr(read_rounds, "SWEEP_SECONDS", 0.001)
     worker = await daemon.start_worker()
     with pytest.raises(Unavailable):
-        await worker.join(SHARD, -math.inf)
+        await worker.request_index(SHARD, -math.inf)
     stalled = await daemon.rounds.get()
-    read = worker.join(SHARD, NEVER)
+    read = worker.request_index(SHARD, NEVER)
     stalled.set_result(1)
     await daemon.answer(2)
     assert await read == 2
@@ -115,13 +115,13 @@ async def test_crowd_shares_a_round_and_the_next_read_waits_for_no_timer(
     daemon: Daemon, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     worker = await daemon.start_worker()
-    crowd = [worker.join(SHARD, NEVER) for _ in range(200)]
+    crowd = [worker.request_index(SHARD, NEVER) for _ in range(200)]
     await daemon.answer(1)
     assert set(await asyncio.gather(*crowd)) == {1}
     delays: list[float] = []
     with monkeypatch.context() as patch:
         patch.setattr(asyncio.get_running_loop(), "call_later", lambda seconds, *_: delays.append(seconds))
-        read = worker.join(SHARD, NEVER)
+        read = worker.request_index(SHARD, NEVER)
     assert set(delays) <= {read_rounds.SWEEP_SECONDS}
     await daemon.answer(2)
     assert await read == 2

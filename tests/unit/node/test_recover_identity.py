@@ -23,10 +23,10 @@ from dwd.net.pki.peers import load_certificate
 from dwd.net.pki.trust import authority_name
 from dwd.node.config.settings import Settings
 from dwd.node.data_dir.ownership import become_owner
-from dwd.node.data_dir.paths import claim_data
+from dwd.node.data_dir.paths import lock_data_dir
 from dwd.node.identity import recover_identity as module
 from dwd.node.identity.recover_identity import RecoveredIdentity, recover_identity
-from dwd.node.identity.recoveries import KEPT_MAX, Recovery, audit, record, recovered_since, recoveries
+from dwd.node.identity.recoveries import KEPT_MAX, Recovery, audit, read_recoveries, record_recovery, recovered_since
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.private_files import write_private
@@ -78,7 +78,7 @@ def machine(settings: Settings, paths: Paths) -> Iterator[Machine]:
     identity = Identity(node_id=OWN, node_name="n1", credential=credential, sealing=new_key_pair())
     identities.create(paths.identity, identity)
     write_private(paths.keyring, encrypt_keyring(ring, identity.sealing.public))
-    claim_data(FILES, paths, cluster=CLUSTER, node=OWN).release()
+    lock_data_dir(FILES, paths, cluster=CLUSTER, node=OWN).release()
     control = Group(paths.groups / "group-0000000000000000", CONTROL_GROUP)
     control.now_ms = START_MS
     found(control, authority, ring, identity)
@@ -124,7 +124,7 @@ def test_a_certificate_for_a_day_is_made_and_recorded_when_it_had_run_out(machin
     assert after.not_valid_before_utc == before.not_valid_before_utc
     life = identities.certificate_life(loaded)
     assert life.seconds_left(machine.clock.unix_ms()) == pytest.approx(DAY, abs=1)
-    (told,) = recoveries(FILES, machine.paths)
+    (told,) = read_recoveries(FILES, machine.paths)
     assert told == done.recovery
     assert told.authority == authority_name(machine.authority.certificate)
     assert told.expired_unix_ms == int(before.not_valid_after_utc.timestamp() * 1000)
@@ -148,7 +148,7 @@ def test_it_is_done_again_when_the_day_passed_before_the_quorum_was_there(machin
     machine.recover()
     machine.clock.advance(2 * DAY)
     machine.recover()
-    assert len(recoveries(FILES, machine.paths)) == 2
+    assert len(read_recoveries(FILES, machine.paths)) == 2
     identities.load(machine.paths.identity, clock=machine.clock)
 
 
@@ -168,7 +168,7 @@ def test_nothing_is_done_while_the_certificate_is_valid(machine: Machine) -> Non
 
 def test_nothing_is_done_while_the_daemon_runs(machine: Machine) -> None:
     machine.clock.advance(200 * DAY)
-    claim = claim_data(FILES, machine.paths, cluster=CLUSTER, node=OWN)
+    claim = lock_data_dir(FILES, machine.paths, cluster=CLUSTER, node=OWN)
     machine.refused(Conflict, "node.already_running")
     claim.release()
     machine.recover()
@@ -237,9 +237,9 @@ def test_the_record_is_bounded_and_a_damaged_one_is_none(machine: Machine) -> No
         unix_ms=1, user="ann", expired_unix_ms=0, until_unix_ms=2, authority="a", serial="1", clock_trusted=False
     )
     for _ in range(KEPT_MAX + 3):
-        record(FILES, machine.paths, one)
-    assert len(recoveries(FILES, machine.paths)) == KEPT_MAX
+        record_recovery(FILES, machine.paths, one)
+    assert len(read_recoveries(FILES, machine.paths)) == KEPT_MAX
     assert machine.paths.recovered.stat().st_mode & 0o077 == 0
     for damaged in (b"", b"{}", b"[1]", b'[{"user": "x"}]', json.dumps({"a": 1}).encode()):
         machine.paths.recovered.write_bytes(damaged)
-        assert recoveries(FILES, machine.paths) == ()
+        assert read_recoveries(FILES, machine.paths) == ()

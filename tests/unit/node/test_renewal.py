@@ -14,7 +14,7 @@ from dwd.net.keys.keyring import new_keyring
 from dwd.net.pki import identity as identities
 from dwd.net.pki.authority import create_authority, encrypt_authority_key
 from dwd.net.pki.credentials import generate_key_and_csr, load_private_key
-from dwd.net.pki.trust import authority_name, bundle_of
+from dwd.net.pki.trust import authority_name, build_ca_bundle
 from dwd.node.identity.certificate import LEAVE_SECONDS_MAX
 from dwd.runtime.worker import Progress
 from tests.support.node.certificates import (
@@ -113,14 +113,14 @@ async def test_another_authority_is_trusted_before_it_signs_and_the_old_one_only
     world.fresh = False
     worker = world.worker()
     await worker.work()
-    both = bundle_of((other.certificate, world.authority.certificate))
+    both = build_ca_bundle((other.certificate, world.authority.certificate))
     assert [one.authority for one in world.server.credentials] == [both, both]
     assert identities.issuer_name(world.own.identity) == authority_name(other.certificate)
     await worker.work()
     assert len(world.server.credentials) == 2, "an old copy of control takes nobody's trust away"
     world.fresh = True
     await worker.work()
-    assert world.own.identity.credential.authority == bundle_of((other.certificate,))
+    assert world.own.identity.credential.authority == build_ca_bundle((other.certificate,))
     assert identities.load(world.directory, clock=world.clock) == world.own.identity
 
 
@@ -143,7 +143,7 @@ async def test_an_authority_that_control_names_is_trusted_beside_the_one_that_si
     other = create_authority(CLUSTER, clock=world.clock)
     world.names_authorities(world.authority, other)
     await world.worker().work()
-    assert world.own.identity.credential.authority == bundle_of((world.authority.certificate, other.certificate))
+    assert world.own.identity.credential.authority == build_ca_bundle((world.authority.certificate, other.certificate))
     assert identities.issuer_name(world.own.identity) == authority_name(world.authority.certificate)
     assert world.days_left() == pytest.approx(90, abs=0.1), "nothing was signed anew"
     assert len(world.server.credentials) == 1

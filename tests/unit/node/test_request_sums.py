@@ -32,7 +32,7 @@ def count_uses(requests: list[Request]) -> tuple[Use, ...]:
     detector = make_detector()
     for request in requests:
         detector.observe(request)
-    return detector.activity.take().uses
+    return detector.activity.drain_report().uses
 
 
 def report(requests: list[Request]) -> list[Request]:
@@ -42,7 +42,7 @@ def report(requests: list[Request]) -> list[Request]:
     for request in requests:
         finished.add(request)
     while finished:
-        reported += decode_finished(finished.take())
+        reported += decode_finished(finished.pop_batch())
     return reported
 
 

@@ -56,7 +56,7 @@ def test_directory_is_believed_when_what_was_there_is_given_up(paths: Paths) -> 
     start(paths)
     (paths.data / MARK).unlink()
     starts = StartTokens(paths, OsFiles(), SystemRng())
-    starts.forget(paths.data)
+    starts.drop_tokens(paths.data)
     assert not starts.is_old(paths.data)
 
 

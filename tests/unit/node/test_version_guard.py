@@ -10,7 +10,7 @@ from dwd.base.errors import Corrupt, DwError, VersionRefused
 from dwd.base.ids import CONTROL_GROUP, ClusterId, GroupId, NodeId
 from dwd.base.releases import PREVIOUS_SERIES, SERIES, THIS_SERIES
 from dwd.node.data_dir.data_marker import read_marker
-from dwd.node.data_dir.paths import claim_data
+from dwd.node.data_dir.paths import lock_data_dir
 from dwd.node.data_dir.version_guard import VersionGuard
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles
@@ -22,7 +22,7 @@ SHARD = GroupId(1)
 
 class Bench:
     def __init__(self, paths: Paths) -> None:
-        claim_data(OsFiles(), paths, cluster=ClusterId("ab" * 16), node=NodeId(1)).release()
+        lock_data_dir(OsFiles(), paths, cluster=ClusterId("ab" * 16), node=NodeId(1)).release()
         self.paths = paths
         self.described = paths.identity / "identity.json"
         if not self.described.exists():

@@ -256,5 +256,5 @@ async def test_download_pins_the_bundle_that_a_rewrite_replaces(node: ObjectNode
     await delete(node, *"abc")
     await rewrite(node)
     assert node.shelf.writes == writes + 1
-    assert (await node.context.pins.answer(query)).pinned == query.blocks
+    assert (await node.context.pins.report_pins(query)).pinned == query.blocks
     assert b"".join([first, *[chunk async for chunk in chunks]]) == body("d")

@@ -12,7 +12,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.ids import Stamp
 from dwd.base.work import finish
 from dwd.meta.core.shard.rows import PartRow
-from dwd.objects.completion import PARTS_A_PIECE, complete
+from dwd.objects.completion import PARTS_A_PIECE, assemble_parts
 from dwd.objects.core.checksums import PARTS_A_PIECE as CRCS_A_PIECE
 from dwd.objects.values import NO_CLAIM, Checksum, ChecksumKind, Claim, CompletedPart, UploadInfo
 
@@ -46,10 +46,10 @@ def upload(*, composite: bool) -> UploadInfo:
 def test_largest_upload_is_completed_in_pieces(composite: bool) -> None:
     stored = {number: part(number) for number in range(1, PARTS_MAX + 1)}
     wanted = tuple(asked(row) for row in stored.values())
-    pieces = sum(1 for _ in complete(upload(composite=composite), wanted, stored, NO_CLAIM))
+    pieces = sum(1 for _ in assemble_parts(upload(composite=composite), wanted, stored, NO_CLAIM))
     combined = 0 if composite else (PARTS_MAX - 1) // CRCS_A_PIECE
     assert pieces == (PARTS_MAX - 1) // PARTS_A_PIECE + combined
-    made = finish(complete(upload(composite=composite), wanted, stored, NO_CLAIM))
+    made = finish(assemble_parts(upload(composite=composite), wanted, stored, NO_CLAIM))
     data = [str(number).encode() for number in stored]
     digests = b"".join(hashlib.md5(one).digest() for one in data)
     assert made.etag == f"{hashlib.md5(digests).hexdigest()}-{PARTS_MAX}"
@@ -77,5 +77,5 @@ def test_completion_is_refused_when_a_part_is_missing_out_of_order_or_another() 
         ((one, two), Claim(size=7), "objects.size_mismatch"),
     ):
         with pytest.raises(InvalidArgument) as caught:
-            finish(complete(upload(composite=False), parts, stored, claim))
+            finish(assemble_parts(upload(composite=False), parts, stored, claim))
         assert caught.value.code == code

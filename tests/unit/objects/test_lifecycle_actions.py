@@ -5,7 +5,15 @@ from __future__ import annotations
 import pytest
 
 from dwd.base.units import DAY_MS
-from dwd.objects.core.lifecycle_actions import Calendar, Due, Kind, VersionFacts, due_action, expiry, upload_abort_due
+from dwd.objects.core.lifecycle_actions import (
+    Calendar,
+    Due,
+    Kind,
+    VersionFacts,
+    due_action,
+    find_expiration,
+    upload_abort_due,
+)
 from dwd.objects.core.lifecycle_rules import Filter, Move, Rule, Rules, SmallObjects, Tag, When
 
 NOON = 20_000 * DAY_MS + DAY_MS // 2
@@ -123,8 +131,8 @@ def test_delete_marker_goes_when_nothing_is_left_behind_it() -> None:
 
 def test_expiry_that_clients_are_told_is_the_earliest() -> None:
     wanted = rules(Rule(id="late", expires=DAYS[9]), Rule(id="early", expires=DAYS[2]), Rule(id="other", abort_days=1))
-    assert expiry(wanted, OLD) == Due(kind=Kind.DELETE, at_ms=NOON + 5 * DAY_MS // 2, rule="early")
-    assert expiry(rules(Rule(id="r", moves=(Move(when=DAYS[0], storage_class="GLACIER"),))), OLD) is None
+    assert find_expiration(wanted, OLD) == Due(kind=Kind.DELETE, at_ms=NOON + 5 * DAY_MS // 2, rule="early")
+    assert find_expiration(rules(Rule(id="r", moves=(Move(when=DAYS[0], storage_class="GLACIER"),))), OLD) is None
 
 
 def test_upload_is_given_up_by_the_earliest_rule_of_its_key() -> None:

@@ -46,11 +46,11 @@ class Site:
         self.pins, self.clock, self.is_full = tiered.node.context.pins, ManualClock(), False
         self.clock.set_unix_ms(CLOCK.unix_ms())
         tiered.gc._pins = guard = PinGuard(self._ask, self.clock)
-        self._upkeep = UpkeepWorker(client=self.meta, clock=CLOCK, may_drain=guard.may_drain)
+        self._upkeep = UpkeepWorker(client=self.meta, clock=CLOCK, may_drain=guard.may_remove_block_lists)
 
     async def _ask(self, query: PinQuery) -> PinAnswer:
         full = tuple(self.tiered.cluster.topology.views) if self.is_full else ()
-        return PinAnswer(full_devices=full) if query.checks_space else await self.pins.answer(query)
+        return PinAnswer(full_devices=full) if query.checks_space else await self.pins.report_pins(query)
 
     async def put(self, storage_class: str = "") -> None:
         headers = ObjectHeaders(storage_class=storage_class)
@@ -157,10 +157,10 @@ async def test_disposal_cuts_only_the_downloads_of_its_bucket(site: Site) -> Non
     job: Any = AsyncMock(wait=collect, shard=AsyncMock(return_value=Mock(stamp=Stamp((1 << 63) - 2))))
     listing: Any = Mock(meta=site.meta, soon=soon)
     listing.spec = Mock(bucket="bkt")
-    await wait_for_collector(job, listing, ["other"], site.pins.answer)
+    await wait_for_collector(job, listing, ["other"], site.pins.report_pins)
     assert await site.collect() == 1
     with capture_logs() as lines:
-        await wait_for_collector(job, listing, ["bkt"], site.pins.answer)
+        await wait_for_collector(job, listing, ["bkt"], site.pins.report_pins)
     assert await site.collect() == 0
     assert "disposal" in [line.get("reason") for line in lines]
     await chunks.aclose()
@@ -176,7 +176,7 @@ async def test_drain_waits_only_for_garbage_that_is_being_read(site: Site) -> No
         assert await complete(*download) == DATA
 
     job, topology = AsyncMock(wait=AsyncMock(side_effect=end_download)), site.tiered.gc._topology
-    survey = Mock(meta=site.meta, topology=topology, clock=CLOCK, ask_pins=site.pins.answer)
+    survey = Mock(meta=site.meta, topology=topology, clock=CLOCK, ask_pins=site.pins.report_pins)
     await wait_for_downloads(job, survey, tuple(topology.devices()))
     assert job.wait.await_count == 1
 
@@ -254,7 +254,7 @@ async def test_retirement_waits_for_downloads_and_by_force_only_if_it_would_cut_
     download = await site.begin()
     await site.put()
     job, topology = AsyncMock(wait=AsyncMock(side_effect=TimeoutError)), site.tiered.gc._topology
-    survey = Mock(meta=site.meta, topology=topology, clock=CLOCK, ask_pins=site.pins.answer)
+    survey = Mock(meta=site.meta, topology=topology, clock=CLOCK, ask_pins=site.pins.report_pins)
     (pin,) = site.pins.active
     devices = tuple(locations(topology, pin._extents[0].owned.stored).values())
     await wait_for_downloads(job, survey, devices[:1], forced=True)

@@ -215,7 +215,7 @@ async def test_downloads_have_equal_shares_when_there_are_many(node: ObjectNode,
             stack.enter_context(room)
         widths = set()
         while room.has_room():
-            lease = await room.take(width := room.span_bytes(), line=object())
+            lease = await room.reserve(width := room.span_bytes(), line=object())
             assert lease is not None
             widths.add(width)
         assert share / 2 < min(widths) <= share, "the last is given its share, though the first ones had more"

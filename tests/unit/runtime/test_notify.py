@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from structlog.testing import capture_logs
 
-from dwd.runtime.notify import Notifier, notifier_from
+from dwd.runtime.notify import Notifier, create_notifier
 
 
 @pytest.fixture
@@ -22,7 +22,7 @@ def supervisor(tmp_path: Path) -> Iterator[socket.socket]:
 
 
 def test_supervisor_hears_each_state_when_notified(supervisor: socket.socket) -> None:
-    notifier = notifier_from({"NOTIFY_SOCKET": supervisor.getsockname()})
+    notifier = create_notifier({"NOTIFY_SOCKET": supervisor.getsockname()})
     notifier.report_ready("leader of 1 group\nsecond line")
     notifier.ping_watchdog()
     notifier.report_status("draining")
@@ -37,7 +37,7 @@ def test_supervisor_hears_each_state_when_notified(supervisor: socket.socket) ->
 
 def test_person_is_greeted_only_when_the_daemon_is_ready() -> None:
     greetings: list[str] = []
-    notifier = notifier_from({}, greet=lambda: greetings.append("hello"))
+    notifier = create_notifier({}, greet=lambda: greetings.append("hello"))
     notifier.report_status("starting")
     assert not greetings
     notifier.report_ready("it serves")
@@ -55,7 +55,7 @@ def test_abstract_address_is_reached_when_it_starts_with_an_at_sign() -> None:
 
 def test_nothing_happens_when_not_started_by_systemd() -> None:
     with capture_logs() as lines:
-        notifier = notifier_from({})
+        notifier = create_notifier({})
         notifier.report_ready("up")
     assert notifier.ping_seconds == 0.0
     assert lines == []
@@ -90,4 +90,4 @@ def test_ping_interval_is_half_the_watchdogs_when_this_process_is_watched(
     environment: dict[str, str], seconds: float
 ) -> None:
     environment = {name: value.format(pid=os.getpid()) for name, value in environment.items()}
-    assert notifier_from(environment).ping_seconds == seconds
+    assert create_notifier(environment).ping_seconds == seconds

@@ -6,14 +6,14 @@ import asyncio
 
 import pytest
 
-from dwd.runtime.silence import limit_inactivity, note_progress
+from dwd.runtime.silence import limit_inactivity, record_progress
 from tests.support.fakes.virtual_time import run_virtually
 
 
 async def move(steps: int) -> None:
     for _ in range(steps):
         await asyncio.sleep(10)
-        note_progress()
+        record_progress()
     await asyncio.Event().wait()
 
 

@@ -142,7 +142,7 @@ async def test_inner_coroutine_is_closed_when_its_task_never_begins() -> None:
 
     cancelled, refused = forever(), forever()
     async with Tasks("raft", Reports()) as tasks:
-        tasks.spawn_around(around(cancelled), cancelled, name="compact")
+        tasks.spawn_wrapper(around(cancelled), cancelled, name="compact")
     with pytest.raises(Unavailable):
-        tasks.spawn_around(around(refused), refused, name="compact")
+        tasks.spawn_wrapper(around(refused), refused, name="compact")
     assert [inspect.getcoroutinestate(one) for one in (cancelled, refused)] == [inspect.CORO_CLOSED] * 2

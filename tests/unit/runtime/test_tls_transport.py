@@ -11,7 +11,7 @@ import pytest
 import uvloop
 
 from dwd.base.machine import Fallback
-from dwd.node.installation import process_fallbacks
+from dwd.node.installation import detect_fallbacks
 from dwd.runtime import tls_transport
 from tests.s3.certificate import self_signed
 
@@ -140,4 +140,4 @@ def test_peer_that_leaves_during_the_handshake_is_not_logged(contexts, caplog, i
 @pytest.mark.parametrize("libraries", [None, "libssl.so.3"])
 def test_slower_engine_is_reported_when_openssl_is_not_shared(monkeypatch, libraries) -> None:
     monkeypatch.setattr("aiofastnet.OPENSSL_DYN_LIBS", libraries)
-    assert (Fallback.SHARED_OPENSSL in process_fallbacks.__wrapped__()) == (libraries is None)
+    assert (Fallback.SHARED_OPENSSL in detect_fallbacks.__wrapped__()) == (libraries is None)

@@ -7,7 +7,7 @@ import pytest
 from dwctl import manual
 from tests.integration.balancer import FILES
 
-PAGE = manual.markdown(manual.link_of("use-a-load-balancer"))
+PAGE = manual.read_markdown(manual.resolve_topic("use-a-load-balancer"))
 
 
 @pytest.mark.parametrize("name", ["haproxy/cluster.cfg", "nginx/cluster.conf"])

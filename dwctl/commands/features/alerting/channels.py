@@ -161,7 +161,7 @@ def remove(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
     sink.note("open incidents at the vendor stay open; resolve them there")
 
 
-def try_out(
+def send_test_alert(
     sink: Output,
     channels: Annotated[Texts, typer.Argument(help="The channels to test.")] = None,
     every: Annotated[bool, typer.Option("--all", help="Test every channel.")] = False,

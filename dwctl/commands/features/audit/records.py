@@ -111,7 +111,7 @@ def _follow(context: str | None, conditions: dict[str, Any], cursor: int, sink: 
             _print_each(page.records, sink)
             cursor, last_code = page.cursor, ""
 
-    for error in live_view.follow(lambda: admin(context), print_new, patient=True):
+    for error in live_view.poll_cluster(lambda: admin(context), print_new, patient=True):
         if isinstance(error, DwError) and error.code not in {last_code, "dwctl.deadline"}:  # every stream has an end
             sink.note(f"trying other nodes: {error.message}")
             last_code = error.code

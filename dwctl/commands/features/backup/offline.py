@@ -20,7 +20,7 @@ from dwctl.tables import table, when
 from dwd.base.errors import AlreadyExists, Corrupt, DwError, NotFound, PermissionDenied, VersionRefused
 from dwd.base.escaping import escape_invisible
 from dwd.base.ids import stamp_ms
-from dwd.base.instants import explain_parsed_time, restore_point
+from dwd.base.instants import explain_parsed_time, normalize_restore_time
 from dwd.base.units import counted, format_bytes
 from dwd.features.backup.core.saved import Scope, VersionName
 from dwd.features.backup.maintenance import extraction
@@ -32,7 +32,7 @@ from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import Repository, open_repository
 from dwd.features.backup.repository.targets.locations import open_target
 from dwd.features.backup.repository.view import View
-from dwd.features.backup.restore.core.spec import parse_at, time_of
+from dwd.features.backup.restore.core.spec import format_stamp_time, parse_at
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.private_files import write_private
 
@@ -94,21 +94,22 @@ class Opened:
         ]
         damage = [error.message for error in chain.damage]
         rows = (
-            (b.id, b.policy, time_of(b.cut), str(b.versions), format_bytes(b.object_bytes)) for b in chain.manifests
+            (b.id, b.policy, format_stamp_time(b.cut), str(b.versions), format_bytes(b.object_bytes))
+            for b in chain.manifests
         )
         document = {"fingerprint": repository.fingerprint, "backups": backups, "windows": spans, "damage": damage}
         self._sink.note(f"repository {repository.fingerprint} of cluster {repository.config.owner}")
         self._sink.table(table("backups", ("backup", "policy", "as of", "versions", "size"), rows), document)
         for span in windows:
             self._sink.note(
-                f"{span.policy}: any time from {time_of(span.first)} to {time_of(span.last)} can be restored"
+                f"{span.policy}: any time from {format_stamp_time(span.first)} to {format_stamp_time(span.last)} can be restored"
             )
         return damage
 
     async def list_objects(self, choice: Choice) -> list[str]:
         async with self._reading() as repository:
             async for entry in extraction.current_objects(*await self._view(repository, choice)):
-                name, size, modified = entry.name, entry.content.size, time_of(entry.content.modified)
+                name, size, modified = entry.name, entry.content.size, format_stamp_time(entry.content.modified)
                 document = {"bucket": name.bucket, "key": name.key, "size": size, "modified": modified}
                 self._sink.value(document, f"{modified}\t{size}\t{_format_name(name)}")
         return []
@@ -118,7 +119,7 @@ class Opened:
         problems, by_disabled_key = [], Counter[str]()
         async with self._reading() as repository:
             view, scope = await self._view(repository, choice)
-            extraction.prepare(directory)
+            extraction.create_empty_directory(directory)
             disabled = await self._read_disabled_keys(Reader(repository), view, required=skip_disabled_keys)
             async for entry in extraction.current_objects(view, scope):
                 try:
@@ -139,7 +140,7 @@ class Opened:
         for key, number in by_disabled_key.items():
             self._sink.note(f"key {key} is disabled: {counted(number, 'object')} encrypted with it {handling}")
         if choice.bucket and not count + failed:
-            message = f"{choice.bucket}/{choice.prefix} had no objects to extract at {time_of(view.stamp)}"
+            message = f"{choice.bucket}/{choice.prefix} had no objects to extract at {format_stamp_time(view.stamp)}"
             raise NotFound(
                 "restore.not_in_backup",
                 message,
@@ -154,7 +155,7 @@ class Opened:
         async with self._reading() as repository:
             scan = RepoScan(repository)
             chain = await scan.scan_all({})
-            files, size = await scan.total(needed=True)
+            files, size = await scan.count_files(needed=True)
             with self._sink.progress() as progress:
                 task = progress.add_task("reading", total=size)
                 async for file in scan.needed_files():
@@ -200,7 +201,7 @@ class Opened:
 
     async def _read_disabled_keys(self, reader: Reader, view: View, *, required: bool) -> set[str]:
         try:
-            return await extraction.disabled_keys(reader, view)
+            return await extraction.read_disabled_keys(reader, view)
         except (Corrupt, NotFound, VersionRefused) as error:
             if required:
                 raise
@@ -212,11 +213,13 @@ class Opened:
         if choice.backup:
             view = await reader.view(await reader.manifest(choice.backup))
         else:
-            point = restore_point(choice.at, now_unix_ms())
+            point = normalize_restore_time(choice.at, now_unix_ms())
             if note := explain_parsed_time("--at", choice.at, point):
                 self._sink.note(note)
             view = await reader.view_at(parse_at(point), scope=scope if choice.bucket else None)
-        self._sink.note(f"as of {time_of(view.stamp)}, from {view.manifest.id} of policy {view.manifest.policy}")
+        self._sink.note(
+            f"as of {format_stamp_time(view.stamp)}, from {view.manifest.id} of policy {view.manifest.policy}"
+        )
         return view, scope
 
 

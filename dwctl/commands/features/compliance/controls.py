@@ -18,7 +18,7 @@ from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.formats.compliance import Framework, State, format_check_state
 from dwd.base.formats.signed_reports import FORMS
 from dwd.base.instants import parse_span
-from dwd.base.units import counted, percent_down, time_left
+from dwd.base.units import counted, floor_percent, format_time_left
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import attestation_pb2 as pb
@@ -203,7 +203,7 @@ def _summarize_report(result: pb.ComplianceReport) -> Iterator[str]:
         counts = (f"{count} {state}" for state, count in states.most_common())
         yield f"{name}: {', '.join((*counts, f'{len(whole.controls) - len(checked)} yours'))}"
     if result.gaps:
-        length = time_left(sum(gap.to_unix_ms - gap.from_unix_ms for gap in result.gaps) / 1000)
+        length = format_time_left(sum(gap.to_unix_ms - gap.from_unix_ms for gap in result.gaps) / 1000)
         gaps = counted(len(result.gaps) + result.gaps_omitted, "gap")
         yield f"the history has {gaps} totaling {'more than ' * bool(result.gaps_omitted)}{length}"
     yield result.notice
@@ -222,7 +222,11 @@ def _build_period_table(assessment: pb.Assessment) -> Table:
     def format_history(result: pb.ControlAssessment) -> tuple[str, ...]:
         if not result.control.checks:
             return "-", "-", "-"
-        return result.course.state, f"{percent_down(result.course.enforced_share, 2):g}%", str(result.course.violations)
+        return (
+            result.course.state,
+            f"{floor_percent(result.course.enforced_share, 2):g}%",
+            str(result.course.violations),
+        )
 
     rows = (
         (result.control.paragraph, _format_state(result), *format_history(result), result.control.title)
@@ -238,5 +242,5 @@ def _build_exceptions_table(assessment: pb.Assessment) -> Table:
         for lapse in result.exceptions
         if lapse.state == State.VIOLATED
     )
-    rows = ((check, when(start), time_left((end - start) / 1000), why) for start, end, check, why in lapses)
+    rows = ((check, when(start), format_time_left((end - start) / 1000), why) for start, end, check, why in lapses)
     return table("violations", ("violated", "since", Column(name="for", is_number=True, rank=1), "why"), rows)

@@ -105,8 +105,8 @@ def perf(
         for node, part in work:
             bar.update(task, description=f"{part} on {node.name}", completed=len(results))
             results.append(_run_benchmark(client, node, part))
-    sink.table(perf_page.figures(results, short=sink.on_terminal), perf_page.document(results))
-    for remark in perf_page.remarks(results):
+    sink.table(perf_page.build_results_table(results, short=sink.on_terminal), perf_page.document(results))
+    for remark in perf_page.format_remarks(results):
         sink.note(remark)
     if any(result.reply.failures for result in results):
         raise typer.Exit(Exit.FAILED)

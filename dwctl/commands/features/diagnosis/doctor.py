@@ -12,7 +12,7 @@ from dwctl.diagnosis import doctor_page
 from dwctl.output import Output
 from dwctl.session import ContextOption, admin, as_document
 from dwd.base.exits import Exit
-from dwd.base.terminal import width_of
+from dwd.base.terminal import terminal_width
 
 EXAMPLE = "Example: dwctl doctor; dwctl doctor --skip one-zone --skip plain-http"
 PIPE_COLUMNS = 10_000
@@ -30,9 +30,9 @@ def doctor(
         step("contacting all nodes")
         reply = client.ask(client.diagnosis.RunChecks, client.diagnosis_pb.RunChecksRequest(skip=skip or ()))
     if sink.as_json:
-        sink.table(doctor_page.findings(reply), as_document(reply))
+        sink.table(doctor_page.build_findings_table(reply), as_document(reply))
     else:
-        width = width_of(sys.stdout) if sink.on_terminal else PIPE_COLUMNS
-        sink.lines(doctor_page.lines(reply, width, everything=everything))
+        width = terminal_width(sys.stdout) if sink.on_terminal else PIPE_COLUMNS
+        sink.lines(doctor_page.render_report(reply, width, everything=everything))
     if doctor_page.needs_attention(reply):
         raise typer.Exit(Exit.FAILED)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.live_view import follow
+from dwctl.live_view import poll_cluster
 from dwctl.output import Output
 from dwctl.session import Client, ContextOption, admin, as_document
 
@@ -43,7 +43,7 @@ def top(
     elif once or not sink.on_terminal or not sys.stdin.isatty() or os.environ.get("TERM") == "dumb":
         _print_once(sink, context, view, interval)
     else:
-        live.run(follow(lambda: admin(context), _fetch_overview, seconds=interval), view, interval)
+        live.run(poll_cluster(lambda: admin(context), _fetch_overview, seconds=interval), view, interval)
 
 
 def _fetch_overview(client: Client) -> diagnosis_pb2.Overview:
@@ -51,13 +51,13 @@ def _fetch_overview(client: Client) -> diagnosis_pb2.Overview:
 
 
 def _print_history(sink: Output, context: str | None, view: View, since: str) -> None:
-    from dwctl.commands.features.metrics.verbs import note_unreachable, seconds_since
+    from dwctl.commands.features.metrics.verbs import seconds_since, warn_of_unreachable_nodes
     from dwctl.top import past
     from dwctl.top.page import below
     from dwctl.top.panels import as_table
-    from dwd.base.terminal import width_of
+    from dwd.base.terminal import terminal_width
 
-    seconds, width = max(past.SECONDS_MIN, seconds_since(since)), width_of(sys.stdout)
+    seconds, width = max(past.SECONDS_MIN, seconds_since(since)), terminal_width(sys.stdout)
     with admin(context) as client:
         history = past.fetch_history(client, seconds, width)
     panels = past.panels(history)
@@ -65,24 +65,24 @@ def _print_history(sink: Output, context: str | None, view: View, since: str) ->
         sink.lines(below(list(past.head(history, width)), panels, view, width))
     else:
         sink.page([past.title(history)], [as_table(panel, view.rows(panel)) for panel in panels], history.document())
-    note_unreachable(sink, history.whole)
+    warn_of_unreachable_nodes(sink, history.whole)
 
 
 def _print_once(sink: Output, context: str | None, view: View, interval: float) -> None:
     from dwctl.top.head import format_plain_header
-    from dwctl.top.live import picture_of
+    from dwctl.top.live import build_picture
     from dwctl.top.page import render_snapshot
     from dwctl.top.panels import as_table
     from dwctl.top.rates import Rates
-    from dwd.base.terminal import width_of
+    from dwd.base.terminal import terminal_width
 
     rates = Rates()
     with admin(context) as client:
         rates.update(_fetch_overview(client))
         time.sleep(interval)
-        picture = picture_of(_fetch_overview(client), rates)
+        picture = build_picture(_fetch_overview(client), rates)
     if sink.on_terminal:
-        sink.lines(render_snapshot(picture, view, width_of(sys.stdout)))
+        sink.lines(render_snapshot(picture, view, terminal_width(sys.stdout)))
         return
     tables = [as_table(panel, view.rows(panel)) for panel in picture.panels]
     document = as_document(picture.found) | {"traffic": rates.document()}

@@ -12,7 +12,7 @@ from dwctl.output import Output
 from dwctl.session import Client, as_document
 from dwctl.tables import Column, Table, table, when
 from dwd.base.instants import parse_since
-from dwd.base.units import counted, format_duration, time_left
+from dwd.base.units import counted, format_duration, format_time_left
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import monitor_pb2
@@ -110,7 +110,11 @@ def _build_lockout_table(reply: monitor_pb2.LockoutsReply) -> Table:
                 lockout.place or "everywhere",
                 lockout.answer,
             ),
-            *(lockout.detector, time_left((lockout.until_unix_ms - reply.now_unix_ms) / 1000), str(lockout.strikes)),
+            *(
+                lockout.detector,
+                format_time_left((lockout.until_unix_ms - reply.now_unix_ms) / 1000),
+                str(lockout.strikes),
+            ),
         )
         for lockout in reply.lockouts
     )

@@ -17,7 +17,7 @@ _SECONDS = ((1e-6, " µs"), (1e-3, " ms"), (1, " s"), (60, " min"), (3_600, " h"
 _COUNTS = ((1, ""), (1e3, "k"), (1e6, "M"), (1e9, "G"), (1e12, "T"))
 
 
-def scale_of(value: float, unit: str) -> tuple[float, str]:
+def choose_display_unit(value: float, unit: str) -> tuple[float, str]:
     """Returns the size and the name of the unit that suits the value, such as (1024, " KiB/s")."""
     per = "/s" if unit.endswith("/s") else ""
     if unit == "s" and not value:
@@ -29,7 +29,7 @@ def scale_of(value: float, unit: str) -> tuple[float, str]:
 
 def format_metric_value(value: float, unit: str) -> str:
     """Renders three significant digits: "12.3 MiB/s", "4.5 ms", "1.2k"."""
-    size, name = scale_of(value, unit)
+    size, name = choose_display_unit(value, unit)
     scaled = value / size
     decimals = min(6, max(0, 2 - math.floor(math.log10(abs(scaled))))) if scaled else 0
     text = f"{scaled:.{decimals}f}"
@@ -61,7 +61,7 @@ def values_of(series: metrics_pb2.MetricSeries, reply: metrics_pb2.QueryMetricsR
     ]
 
 
-def step_for(seconds: int, points: int) -> int:
+def choose_step_seconds(seconds: int, points: int) -> int:
     """Returns a step in seconds that yields at most `points` points and is a multiple of the history's resolution."""
     wanted = max(1.0, seconds / max(1, points))
     slot = 10 if seconds <= 3 * 3_600 and wanted <= 120 else 60 if seconds <= 15 * 86_400 and wanted <= 3_600 else 3_600

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from dwctl.commands.features.metrics.figures import describe_aggregation, format_metric_value, series_name, values_of
 from dwctl.commands.features.metrics.plot import Curve, plot
 from dwctl.tables import Line
-from dwctl.top.lines import cut, justify_line, width_of_text
+from dwctl.top.lines import justify_line, truncate_line, width_of_text
 from dwd.base.units import natural_sort_key
 
 if TYPE_CHECKING:
@@ -20,7 +20,7 @@ ROWS_APART = 7
 """The maximum height of each plot when every series gets a separate plot."""
 
 
-def graph(reply: metrics_pb2.QueryMetricsReply, *, width: int, rows: int, coloured: bool) -> list[Line]:
+def render_graph(reply: metrics_pb2.QueryMetricsReply, *, width: int, rows: int, coloured: bool) -> list[Line]:
     """Draws the series with the highest peaks. Without colors, each series gets a separate plot."""
     result, times = reply.results[0], (reply.start_unix_ms, reply.end_unix_ms)
     highest = sorted(result.series, key=lambda series: -max(point.value for point in series.points))[: len(STYLES)]
@@ -40,7 +40,7 @@ def graph(reply: metrics_pb2.QueryMetricsReply, *, width: int, rows: int, colour
     lines += _render_legend(names, curves, result.unit, width)
     if hidden := len(result.series) - len(shown):
         lines.append([(f"{hidden} series with lower peaks not shown; filter with --where", "dim")])
-    return [cut(line, width) for line in lines]
+    return [truncate_line(line, width) for line in lines]
 
 
 def _render_legend(names: list[str], curves: list[Curve], unit: str, width: int) -> list[Line]:

@@ -9,7 +9,7 @@ import math
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 
-from dwctl.commands.features.metrics.figures import scale_of
+from dwctl.commands.features.metrics.figures import choose_display_unit
 from dwctl.tables import Line
 from dwd.base.frozen import frozen
 from dwd.base.units import DAY_SECONDS, HOUR_SECONDS
@@ -59,7 +59,7 @@ def plot(curves: Sequence[Curve], unit: str, times_ms: tuple[int, int], *, width
 def _choose_ticks(low: float, high: float, unit: str, *, most: int) -> list[tuple[float, str]]:
     """Returns labeled axis ticks at round values that cover the range from `low` to `high`."""
     high = high if high > low else low + 1
-    size, name = scale_of(max(-low, high), unit)
+    size, name = choose_display_unit(max(-low, high), unit)
     rough = (high - low) / size / most
     power = 10 ** math.floor(math.log10(rough))
     step = next(power * factor for factor in (1, 2, 2.5, 5, 10) if power * factor >= rough * (1 - 1e-9))

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.commands.features.metrics.figures import format_exact_value, format_metric_value, step_for
+from dwctl.commands.features.metrics.figures import choose_step_seconds, format_exact_value, format_metric_value
 from dwctl.credentials import now_unix_ms
 from dwctl.output import Output, print_line
 from dwctl.session import STATUS_SECONDS, Client, ContextOption, admin, as_document
@@ -17,7 +17,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.instants import parse_since
 from dwd.base.quantities import parse_duration
-from dwd.base.terminal import has_colours, width_of
+from dwd.base.terminal import has_colours, terminal_width
 from dwd.base.units import first_few
 
 if TYPE_CHECKING:
@@ -91,7 +91,7 @@ def query(
     sink.table(_build_value_table(reply, for_people=sink.on_terminal), as_document(reply))
     if selection.where and not reply.results[0].series:
         sink.note("no series matches --where; use --by LABEL to see a label's values")
-    note_unreachable(sink, reply)
+    warn_of_unreachable_nodes(sink, reply)
 
 
 @app.command(epilog="Example: dwctl metrics graph gateway.request.duration --by node --since 3h")
@@ -106,9 +106,9 @@ def graph(
     context: ContextOption = None,
 ) -> None:
     """Plot a metric over time. Gaps in the line mean that no data was recorded."""
-    from dwctl.commands.features.metrics.graph import graph as drawn
+    from dwctl.commands.features.metrics.graph import render_graph as drawn
 
-    width = width_of(sys.stdout)
+    width = terminal_width(sys.stdout)
     span = _parse_time_range(since or "1h", until, step, 2 * (width - AXIS_CHARS))
     with admin(context) as client:
         reply = _run_query(client, _build_query(client, metric, selection), span)
@@ -118,15 +118,15 @@ def graph(
         sink.lines(drawn(reply, width=width, rows=height, coloured=has_colours(sys.stdout)))
     else:
         print_line("no data in this time range")
-    note_unreachable(sink, reply)
+    warn_of_unreachable_nodes(sink, reply)
 
 
-def note_unreachable(sink: Output, found: metrics_pb2.QueryMetricsReply) -> None:
+def warn_of_unreachable_nodes(sink: Output, found: metrics_pb2.QueryMetricsReply) -> None:
     if found.unreachable:
         sink.note(f"no response from {first_few(found.unreachable)}, so the data is incomplete; see `dwctl status`")
 
 
-def history_seconds(text: str) -> int:
+def parse_history_duration(text: str) -> int:
     """Parses a duration such as "3h" into seconds, or returns 0 for empty text. Raises InvalidArgument."""
     return _check_within_history(text, parse_duration(text)) if text else 0
 
@@ -151,7 +151,8 @@ def _parse_time_range(since: str, until: str, step: str, points: int) -> dict[st
         )
     return {
         "seconds": start_age - end_age if since else 0,
-        "step_seconds": history_seconds(step) or (step_for(start_age - end_age, points) if since else 0),
+        "step_seconds": parse_history_duration(step)
+        or (choose_step_seconds(start_age - end_age, points) if since else 0),
         "end_unix_ms": now_unix_ms() - end_age * 1000 if end_age else 0,
     }
 
@@ -162,7 +163,7 @@ def _build_query(client: Client, metric: str, selection: Selection) -> metrics_p
         read=selection.read,
         by=[label for labels in selection.by or () for label in labels.split(",")],
         combine=selection.combine,
-        window_seconds=history_seconds(selection.window),
+        window_seconds=parse_history_duration(selection.window),
     )
     if percentile := _PERCENTILE.fullmatch(selection.read):
         metric_query.read, metric_query.quantile = "quantile", round(float(percentile[1]) / 100, 9)

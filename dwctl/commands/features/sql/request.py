@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, closing
 from typing import TYPE_CHECKING, Any
 
-from dwctl.commands.features.sql.results import Printer, printer_for
+from dwctl.commands.features.sql.results import Printer, create_printer
 from dwctl.invocation import Form
 from dwctl.output import DOCUMENTS, Output
 from dwctl.session import Client
@@ -15,7 +15,7 @@ from dwd.base.errors import DwError, Unavailable
 from dwd.base.escaping import escape_invisible
 from dwd.base.formats.compliance import PURPOSE_HEADER
 from dwd.base.frozen import frozen
-from dwd.base.terminal import display_width, width_of
+from dwd.base.terminal import display_width, terminal_width
 from dwd.base.units import counted, format_bytes, format_duration
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ def ask(client: Client, sink: Output, options: QueryOptions, text: str) -> None:
 
     Raises DwError, possibly after printing some rows.
     """
-    printer = printer_for(sink, arrow=options.arrow, plan=options.mode != "run")
+    printer = create_printer(sink, arrow=options.arrow, plan=options.mode != "run")
     request = client.sql_pb.RunQueryRequest(
         text=text,
         parameters=options.parameters,
@@ -131,7 +131,7 @@ def annotate_query_error(error: DwError, text: str) -> DwError:
     lines = [escape_invisible(line.replace("\t", "  ")) for line in error.message.splitlines()]
     position = error.fields.get("position")
     if isinstance(position, int) and 0 < position <= len(text) + 1:
-        lines += _mark_position(text, position - 1, width_of(sys.stderr))
+        lines += _mark_position(text, position - 1, terminal_width(sys.stderr))
     return type(error)(error.code, "\n".join(lines), hint=escape_invisible(error.hint), **error.fields)
 
 

@@ -57,7 +57,7 @@ class Printer:
             print_exact(self._broken_end, end="")
 
 
-def printer_for(sink: Output, *, arrow: bool, plan: bool) -> Printer:
+def create_printer(sink: Output, *, arrow: bool, plan: bool) -> Printer:
     if plan:
         return _Plan(sink)
     if arrow:

@@ -9,11 +9,11 @@ import typer
 
 from dwctl.jobs import JobFlags, run_job
 from dwctl.output import Output
-from dwctl.plans import HASH_CHARS_SHOWN, ask_plan, plan_lines, plan_seconds
+from dwctl.plans import HASH_CHARS_SHOWN, fetch_plan, format_plan, planning_timeout
 from dwctl.session import ContextOption, as_document
 from dwctl.upgrades import page
 from dwctl.upgrades.discovery import upgrade_client
-from dwctl.upgrades.rollback_wait import ROLL, awaiting_rollback
+from dwctl.upgrades.rollback_wait import ROLL, wait_after_rollback
 from dwd.base.errors import SafetyRefused
 from dwd.base.frozen import frozen
 from dwd.base.quantities import parse_duration
@@ -64,7 +64,7 @@ class Rollout:
         str, typer.Option(metavar="TIME", help="Time for load balancers to drain before a node stops; default: 5s.")
     ] = ""
 
-    def arguments(self, release: str, hold: str = "", **others: object) -> dict[str, str]:
+    def to_job_arguments(self, release: str, hold: str = "", **others: object) -> dict[str, str]:
         """Converts the options to arguments for the upgrade job, omitting options that are unset.
 
         Raises InvalidArgument for an invalid release or duration.
@@ -80,17 +80,17 @@ class Rollout:
 @app.command(epilog="Example: dwctl upgrade plan 1.3.0; dwctl upgrade plan 1.3.0 --canary n3 --waive backups")
 def plan(sink: Output, release: ReleaseArgument, rollout: Rollout = Rollout(), context: ContextOption = None) -> None:
     """Run the pre-flight checks and show the upgrade order. Exits 4 if a check blocks the upgrade."""
-    arguments = rollout.arguments(release)
+    arguments = rollout.to_job_arguments(release)
     with upgrade_client(context) as client:
         request = client.upgrades_pb.CheckUpgradeRequest(arguments=arguments)
-        preflight = client.ask(client.upgrades.CheckUpgrade, request, seconds=plan_seconds(ROLL))
+        preflight = client.ask(client.upgrades.CheckUpgrade, request, seconds=planning_timeout(ROLL))
         checks = page.checks_table(preflight.checks)
         if remedies := list(page.remedies(preflight.checks)):
             sink.table(checks, as_document(preflight))
             message = "\n  ".join([f"the upgrade to {release} is blocked:", *remedies])
             raise SafetyRefused("upgrade.blocked", message, hint="fix these problems, then rerun the plan")
-        planned = ask_plan(client, client.jobs_pb.StartJobRequest(kind=ROLL, arguments=arguments))
-    sink.page(plan_lines(planned), [checks], as_document(planned) | as_document(preflight))
+        planned = fetch_plan(client, client.jobs_pb.StartJobRequest(kind=ROLL, arguments=arguments))
+    sink.page(format_plan(planned), [checks], as_document(planned) | as_document(preflight))
     sink.note(f"next: dwctl upgrade start {release} --plan {planned.hash[:HASH_CHARS_SHOWN]}, with the same options")
 
 
@@ -107,6 +107,6 @@ def start(
     Upgrades and monitors a canary, then upgrades the other nodes zone by zone. Exits 1 if the upgrade stops or rolls
     back.
     """
-    arguments = rollout.arguments(release)
-    with upgrade_client(context) as client, awaiting_rollback(context, client, release):
+    arguments = rollout.to_job_arguments(release)
+    with upgrade_client(context) as client, wait_after_rollback(context, client, release):
         run_job(client, sink, ROLL, arguments, flags)

@@ -11,11 +11,11 @@ import typer
 from dwctl import live_view
 from dwctl.jobs import JobFlags, WaitFlag, follow_job, print_job_result, run_job
 from dwctl.output import Output
-from dwctl.plans import plan_seconds
+from dwctl.plans import planning_timeout
 from dwctl.session import ContextOption, admin, as_document
 from dwctl.upgrades import page
-from dwctl.upgrades.discovery import upgrade_client, upgrade_status
-from dwctl.upgrades.rollback_wait import ROLL, ROLLBACK, awaiting_rollback
+from dwctl.upgrades.discovery import fetch_upgrade_status, upgrade_client
+from dwctl.upgrades.rollback_wait import ROLL, ROLLBACK, wait_after_rollback
 from dwd.base.errors import DwError
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ def status(
     context: ContextOption = None,
 ) -> None:
     """Show upgrade progress, each node's release and the next step."""
-    fetch_status = partial(upgrade_status, number=number)
+    fetch_status = partial(fetch_upgrade_status, number=number)
 
     def show(reply: upgrades_pb2.UpgradeStatus) -> None:
         sink.page(page.status_lines(reply), [page.nodes_table(reply)], as_document(reply))
@@ -44,7 +44,7 @@ def status(
         with admin(context) as client:
             show(fetch_status(client))
         return
-    answers = live_view.follow(lambda: admin(context), fetch_status)
+    answers = live_view.poll_cluster(lambda: admin(context), fetch_status)
     if sink.on_terminal:
         console = sink.console()
         live_view.show(console, answers, lambda reply, _lines: page.render_status(reply, console.width))
@@ -69,9 +69,9 @@ def pause(sink: Output, context: ContextOption = None) -> None:
 @app.command(epilog="Example: dwctl upgrade resume")
 def resume(sink: Output, wait: WaitFlag = True, context: ContextOption = None) -> None:
     """Resume a paused or stopped upgrade or rollback. It does not matter who started it."""
-    with upgrade_client(context) as client, awaiting_rollback(context, client) as returned:
+    with upgrade_client(context) as client, wait_after_rollback(context, client) as returned:
         request = client.upgrades_pb.ResumeUpgradeRequest()
-        job = client.change(client.upgrades.ResumeUpgrade, request, seconds=plan_seconds(ROLL))
+        job = client.change(client.upgrades.ResumeUpgrade, request, seconds=planning_timeout(ROLL))
         if not wait:
             sink.value(as_document(job), job.job)
             sink.note("the job continues in the background; see `dwctl upgrade status`")
@@ -91,7 +91,7 @@ def rollback(
     After finalizing, a rollback is possible only if every migration is reversible. The plan shows this before you
     confirm.
     """
-    with upgrade_client(context) as client, awaiting_rollback(context, client) as returned:
+    with upgrade_client(context) as client, wait_after_rollback(context, client) as returned:
         run_job(client, sink, ROLLBACK, {}, replace(flags, force=force), more=returned)
 
 

@@ -54,7 +54,7 @@ def start(
 
     Moves each region's clients away, upgrades it, then restores its traffic in steps of 5, 10, 25, 50, 75 and 100%.
     """
-    arguments = rollout.arguments(release, hold, regions=",".join(regions or ()), approve=approve_at)
+    arguments = rollout.to_job_arguments(release, hold, regions=",".join(regions or ()), approve=approve_at)
     with upgrade_client(context) as client:
         run_job(client, sink, KIND, arguments, replace(flags, force=force))
 

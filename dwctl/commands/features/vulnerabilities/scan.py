@@ -65,7 +65,7 @@ def scan(
     locks = lock or []
     if not (nodes or installed or locks):
         raise InvalidArgument("advisories.nothing", "nothing to scan", hint="pass --lock FILE or --nodes")
-    options = scanner.scan_options(ignore=ignore, against=against, out=out or [], fail_on=fail_on)
+    options = scanner.load_scan_options(ignore=ignore, against=against, out=out or [], fail_on=fail_on)
     target = scanner.read_lock_file_target(locks)
     if nodes:
         with admin(context) as client:
@@ -78,7 +78,7 @@ def scan(
         if not offline:
             step("querying OSV, the package index and NVD, which may take minutes")
         report = scanner.scan(target, offline or Online(pip_audit=pip_audit, osv_url=osv_url, nvd_url=nvd_url), options)
-    scanner.show(report, options, sink)
+    scanner.print_scan_result(report, options, sink)
     if not offline and len(report.doubts) > len(target.gaps):
         sink.note(f"next: {NO_SOURCE}")
     exit_on_bad_verdict([report.verdict])

@@ -29,7 +29,7 @@ from dwd.features.vulnerabilities.core.ignores import Ignore
 from dwd.features.vulnerabilities.core.locks import parse_pins
 from dwd.features.vulnerabilities.core.matcher import evaluate
 from dwd.features.vulnerabilities.core.values import AdvisorySet, Component, Scan, merge_components
-from dwd.features.vulnerabilities.inputs import Offline, ignores_of, load_advisories, text_of
+from dwd.features.vulnerabilities.inputs import Offline, load_advisories, load_ignore_file, read_input_file
 from dwd.features.vulnerabilities.online.lookup import Online
 
 if TYPE_CHECKING:
@@ -63,18 +63,22 @@ class ScanOptions:
     out: dict[Path, Callable[[Scan, Target], bytes]]
 
 
-def scan_options(*, ignore: Path | None, against: Path | None, out: Sequence[Path], fail_on: Severity) -> ScanOptions:
+def load_scan_options(
+    *, ignore: Path | None, against: Path | None, out: Sequence[Path], fail_on: Severity
+) -> ScanOptions:
     """Loads and validates the options, so that mistakes surface before a long scan. Raises InvalidArgument."""
     return ScanOptions(
         fail_on=fail_on,
-        ignores=ignores_of(ignore, now_unix_ms()),
+        ignores=load_ignore_file(ignore, now_unix_ms()),
         against=_load_report(against) if against else None,
         out={path: _choose_renderer(path) for path in out},
     )
 
 
 def read_lock_file_target(locks: Sequence[Path]) -> Target:
-    components = merge_components(component for lock in locks for component in parse_pins(text_of(lock), str(lock)))
+    components = merge_components(
+        component for lock in locks for component in parse_pins(read_input_file(lock), str(lock))
+    )
     return Target(names=tuple(str(lock.resolve()) for lock in locks), components=components)
 
 
@@ -108,14 +112,14 @@ def scan(target: Target, source: Offline | Online, ordered: ScanOptions) -> Scan
     return result
 
 
-def show(found: Scan, ordered: ScanOptions, sink: Output) -> None:
+def print_scan_result(found: Scan, ordered: ScanOptions, sink: Output) -> None:
     document = _to_document(found)
     if sink.as_json or found.findings:
         sink.table(findings_table(_build_rows(found)), document)
     for line in _format_notes(found, ordered):
         sink.note(line)
     if not sink.as_json:
-        sink.value(document, f"{found.verdict}: {reports.summary(found)}")
+        sink.value(document, f"{found.verdict}: {reports.summarize_scan(found)}")
 
 
 def _to_document(result: Scan) -> dict[str, Any]:
@@ -151,8 +155,8 @@ def _choose_renderer(path: Path) -> Callable[[Scan, Target], bytes]:
     forms: dict[str, Callable[[Scan, Target], bytes]] = {
         ".cdx.json": _render_sbom,
         ".json": lambda result, _: json_line(_to_document(result)).encode(),
-        ".sarif": lambda result, _: reports.sarif(result),
-        ".html": lambda result, _: reports.html(result),
+        ".sarif": lambda result, _: reports.render_sarif(result),
+        ".html": lambda result, _: reports.render_scan_html(result),
     }
     for ending, form in forms.items():
         if path.name.lower().endswith(ending):
@@ -170,7 +174,7 @@ def _render_sbom(result: Scan, target: Target) -> bytes:
 
 def _load_report(path: Path) -> Scan:
     try:
-        return from_json(Scan, text_of(path).encode())
+        return from_json(Scan, read_input_file(path).encode())
     except Corrupt:
         hint = "pass a file written by `dwctl security scan --out NAME.json`"
         raise InvalidArgument("advisories.file", f"{path} is not a valid scan report", hint=hint) from None

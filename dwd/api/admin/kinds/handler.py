@@ -158,7 +158,7 @@ async def load_handlers(context: AdminContext) -> dict[str, Handler[Any]]:
     return handlers
 
 
-def reveal(secret: Secret) -> str:
+def reveal_secret(secret: Secret) -> str:
     return secret.get_secret_value() if secret else ""
 
 

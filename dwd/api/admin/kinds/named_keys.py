@@ -10,7 +10,7 @@ from dwd.api.admin.kinds.fields import (
     reserve_name,
     wrap_secret,
 )
-from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Secret, reveal
+from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Secret, reveal_secret
 from dwd.api.admin.vault_keys import CACHE_SECONDS_DEFAULT, check_transit
 from dwd.base.errors import Unavailable
 from dwd.meta.core.control.keys import NAMED_KEYS_MAX
@@ -65,7 +65,7 @@ class NamedKeyHandler(Handler[NamedKeyEntry]):
             if wanted.vault is None:
                 message = "a key cannot leave Vault" if before.vault else "vault_secret requires vault"
                 raise InvalidField("vault", message, hint="add `vault` with its endpoint and key")
-            calls.append(await self._plan_vault(name, wanted.vault, reveal(wanted.vault_secret)))
+            calls.append(await self._plan_vault(name, wanted.vault, reveal_secret(wanted.vault_secret)))
         elif current is None:
             calls.append(Call("Keys/CreateNamedKey", {"name": name}))
         if wanted.enabled != before.enabled:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from dwd.api.admin.kinds.fields import require_version, wrap_secret
-from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Names, Reference, Secret, reveal
+from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Names, Reference, Secret, reveal_secret
 from dwd.api.admin.kinds.iam import EntityHandler
 from dwd.api.admin.rpc.iam import require_usable_provider
 from dwd.api.admin.single_sign_on import SECRET_CHARACTERS_MAX, SECRET_VERSION, SingleSignOn, check_sign_on
@@ -77,7 +77,7 @@ class SignOnHandler(Handler[SignOnEntry]):
         planned = self.planned.get("providers", {}).get(name)
         if planned.key_set if planned else self.view.iam(Entity.PROVIDER, name).get(KEYS):
             raise InvalidField("", f"provider {name} has fixed keys and is never contacted", hint="remove its key_set")
-        if secret := reveal(wanted.client_secret):
+        if secret := reveal_secret(wanted.client_secret):
             require_version(self.context, "single sign-on with a client secret", SECRET_VERSION)
         if len(secret) > SECRET_CHARACTERS_MAX or not secret.isprintable():
             raise InvalidField("client_secret", "the client secret is invalid", hint="check its file or variable")

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Any
 
-from dwd.api.admin.kinds.handler import Handler, InvalidField, reveal
+from dwd.api.admin.kinds.handler import Handler, InvalidField, reveal_secret
 from dwd.base.errors import DwError
 from dwd.objects.s3client.bucket import HttpBucket
 from dwd.objects.s3client.core.address import ServerAddress
@@ -41,7 +41,7 @@ async def open_remote_bucket(handler: Handler[Any], remote: str, bucket: str) ->
                 return
             server = await handler.context.remotes.create_server(entry.authority.encode())
             stack.push_async_callback(server.close)
-            secret, token = reveal(entry.secret_key), reveal(entry.session_token)
+            secret, token = reveal_secret(entry.secret_key), reveal_secret(entry.session_token)
             keys = Keys(access_key=entry.access_key, secret_key=secret, session_token=token)
             credentials = FixedCredentials(keys) if secret else HostCredentials(clock, entry.profile)
             address = ServerAddress(endpoint=entry.endpoint, region=entry.region, virtual_host=entry.virtual_host)

@@ -6,7 +6,7 @@ from typing import Any
 
 from dwd.api.admin import remotes
 from dwd.api.admin.kinds.fields import attribute_errors_to, check_plain_name, reserve_name, wrap_secret
-from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Secret, require_unchanged, reveal
+from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Secret, require_unchanged, reveal_secret
 from dwd.api.admin.storage_classes import check_unused
 from dwd.meta.core.control.remotes import REMOTES_MAX
 from dwd.meta.core.control.rows import KeySource
@@ -76,8 +76,8 @@ class RemoteHandler(Handler[RemoteEntry]):
             **dict(wanted),
             "name": name,
             "authority": wanted.authority.encode(),
-            "secret_key": reveal(wanted.secret_key),
-            "session_token": reveal(wanted.session_token),
+            "secret_key": reveal_secret(wanted.secret_key),
+            "session_token": reveal_secret(wanted.session_token),
         }
         remotes.check_remote(remotes.RemoteSpec(**{**fields, "source": source}))
         if current and current.endpoint != wanted.endpoint:

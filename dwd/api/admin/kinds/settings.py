@@ -91,7 +91,7 @@ class SettingHandler(Handler[str]):
         if not changes:
             return calls
         edits = [SettingEdit(key=key, value=value) for key, value in self.planned_settings.items()]
-        self.warnings += plan_edits(self.context, edits, await read_snapshot(self.context)).proposal.dangers()
+        self.warnings += plan_edits(self.context, edits, await read_snapshot(self.context)).proposal.list_warnings()
         batches = (changes[start : start + EDITS_MAX] for start in range(0, len(changes), EDITS_MAX))
         joined = [
             Call(_CHANGE, {"wishes": batch, "reason": "applied from a file"}, tuple(change["name"] for change in batch))

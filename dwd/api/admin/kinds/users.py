@@ -29,7 +29,7 @@ from dwd.api.admin.kinds.handler import (
     Reference,
     Secret,
     require_unchanged,
-    reveal,
+    reveal_secret,
 )
 from dwd.api.admin.kinds.iam import ENTRIES_A_TURN, plan_links, refer_to_policies
 from dwd.api.admin.points import SYSTEM_BUCKETS
@@ -204,10 +204,10 @@ class KeyHandler(Handler[KeyEntry]):
             raise InvalidField(
                 "secret", "a new access key requires a secret", hint="add `secret` with a file or a variable"
             )
-        users.check_given_key(AccessKey(id=name, secret=reveal(wanted.secret)))
+        users.check_given_key(AccessKey(id=name, secret=reveal_secret(wanted.secret)))
         if self.view.federation():
             await users.require_new_to_regions(self.context, name)
-        fields: dict[str, object] = {"id": name, "user": wanted.user, "secret": reveal(wanted.secret)}
+        fields: dict[str, object] = {"id": name, "user": wanted.user, "secret": reveal_secret(wanted.secret)}
         if wanted.expires:
             fields["expires_unix_ms"] = expires = (wanted.expires - _EPOCH) // _MILLISECOND
             if expires <= self.context.clock.unix_ms():

@@ -24,7 +24,7 @@ class Servicer:
         self._context = context
 
 
-async def ask_nodes(
+async def call_nodes(
     context: AdminContext,
     method: Callable[[grpc.aio.Channel], Any],
     request: object,

@@ -11,7 +11,7 @@ from dataclasses import field
 
 from dwd.api.admin.context import OPERATOR, TRANSFER_SECONDS, AdminContext
 from dwd.api.admin.rpc.base import Context, Servicer
-from dwd.api.admin.users import user_view
+from dwd.api.admin.users import read_user
 from dwd.api.admin.version_wait import await_version
 from dwd.base import subjects
 from dwd.base.errors import Busy, Conflict, InvalidArgument
@@ -131,13 +131,16 @@ class BrowsingServicer(Servicer, browsing_pb2_grpc.BrowsingServicer):
             by=str(peer_of(context)),
         )
         return pb.SharedObject(
-            url=link.url, expires_unix_ms=link.expires_unix_ms, access_key=link.access_key, link_id=id_of(link.url)
+            url=link.url,
+            expires_unix_ms=link.expires_unix_ms,
+            access_key=link.access_key,
+            link_id=link_id_of_url(link.url),
         )
 
     async def UnshareObject(self, request: pb.UnshareObjectRequest, context: Context) -> pb.UnshareObjectReply:
         await revoke(self._context, request.link_id, by=str(peer_of(context)))
         federation = self._context.meta.view.federation()
-        others = federation.others() if federation else ()
+        others = federation.other_regions() if federation else ()
         return pb.UnshareObjectReply(other_regions=[region.name for region in others if not region.witness])
 
 
@@ -160,13 +163,13 @@ async def share(
     now = context.clock.unix_ms() // 1_000
     url = Signer(bucket).presign(request, address, keys, unix_seconds=now, lasts_seconds=seconds)
     text = f"created a link to {f'{bucket}/{key}'[:KEY_CHARACTERS_SHOWN]!r}, valid for {format_duration(seconds)}"
-    text += f", signed with key {keys.access_key}; its id is {id_of(url)}"
+    text += f", signed with key {keys.access_key}; its id is {link_id_of_url(url)}"
     event = RecordEvent(kind="object.shared", text=text, about=(subjects.bucket(bucket),), by=by)
     await record(context.meta, event, deadline=deadline)
     return Link(url=url, expires_unix_ms=(now + seconds) * 1_000, access_key=keys.access_key)
 
 
-def id_of(url: str) -> str:
+def link_id_of_url(url: str) -> str:
     """Returns the id of a link that `share` has made."""
     return link_id(url.rpartition("=")[2])
 
@@ -236,7 +239,7 @@ async def _keys_of(context: AdminContext, owner: str) -> Keys:
 
     The newest key is chosen because a key rotation removes it last. Raises Conflict if there is no such key.
     """
-    account = await user_view(context, owner)
+    account = await read_user(context, owner)
     await context.meta.refresh_view(deadline=context.deadline())
     unlimited = (
         key for key in account.keys if context.meta.view.iam(Entity.KEY, key.access_key).keys() <= {GENERATION}

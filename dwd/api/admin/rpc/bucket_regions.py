@@ -47,7 +47,7 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
             after = replace(settings, regions=validate_data_regions(federation, request.regions), rules=())
             settings = await self._change_regions(request, federation, settings, after)
         if request.redirect and not any(
-            region.s3_url for region in federation.charter.members() if settings.holds_all(region)
+            region.s3_url for region in federation.charter.members() if settings.is_full_replica(region)
         ):
             raise InvalidArgument(
                 "geo.no_s3_url",
@@ -157,7 +157,7 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
 
     async def _read_replication(self, bucket: str) -> tuple[Federation, Replication]:
         deadline = self._context.deadline()
-        federation = await self._context.regions.paxos.federation(deadline=deadline)
+        federation = await self._context.regions.paxos.read_federation(deadline=deadline)
         document = await self._context.objects.document(OPERATOR, bucket, REPLICATION, deadline=deadline)
         return federation, decode_replication(document)
 
@@ -179,7 +179,7 @@ def _apply_rpo(settings: Replication, request: pb.SetBucketRegionsRequest) -> Re
 
 
 def _build_info(view: ControlView, bucket: str, federation: Federation, settings: Replication) -> pb.BucketRegionsInfo:
-    holders = [region.name for region in federation.charter.members() if settings.holds(region)]
+    holders = [region.name for region in federation.charter.members() if settings.is_stored_in(region)]
     return pb.BucketRegionsInfo(
         bucket=bucket,
         regions=holders,
@@ -187,7 +187,7 @@ def _build_info(view: ControlView, bucket: str, federation: Federation, settings
         consistency=settings.consistency,
         rpo_seconds=settings.rpo_seconds,
         rpo_guard=settings.rpo_guard,
-        quorum=sum(map(settings.holds_all, federation.charter.members())) // 2 + 1,
+        quorum=sum(map(settings.is_full_replica, federation.charter.members())) // 2 + 1,
         read_through=settings.read_through,
         redirect=settings.redirect,
         seeding=bool(open_seeding(view, federation.own, settings, bucket)),

@@ -22,7 +22,7 @@ from dwd.meta.core.shard.replication.conflict_resolution import make_changed_err
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.at_rest import object_encryption
-from dwd.objects.context import collect_yielding, fresh_bucket
+from dwd.objects.context import collect_yielding, read_current_bucket
 from dwd.objects.core.checksums import unwrap_checksum
 from dwd.objects.core.headers import decode_headers
 from dwd.objects.core.names import KEY
@@ -44,9 +44,9 @@ _HOOK = re.compile(r"[\w.~/-]{0,256}", re.ASCII)
 class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
     async def CountConflicts(self, request: pb.CountConflictsRequest, context: Context) -> pb.CountConflictsReply:
         meta, deadline = self._context.meta, self._context.deadline()
-        await self._context.regions.paxos.federation(deadline=deadline)
+        await self._context.regions.paxos.read_federation(deadline=deadline)
         reply = pb.CountConflictsReply()
-        for count in await inbox.counts(meta, deadline=deadline):
+        for count in await inbox.read_conflict_counts(meta, deadline=deadline):
             strategy = meta.view.replication(count.bucket).strategy
             reply.buckets.add(bucket=count.bucket, open=count.records, bytes=count.bytes, strategy=strategy.value)
         return reply
@@ -62,7 +62,7 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
             after_key=after_key,
             after_dot=inbox.parse_conflict_id(after_id or "0"),
         )
-        page = await inbox.page(self._context.meta, query, deadline=self._context.deadline())
+        page = await inbox.read_conflicts_page(self._context.meta, query, deadline=self._context.deadline())
         infos = await collect_yielding(self._describe_conflict(row, record, config) for record in page.records)
         return pb.ListConflictsReply(
             conflicts=[info for info in infos if request.region in {"", info.loser.region}],
@@ -91,7 +91,9 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
                 "objects.no_such_key", "the current side is a deletion", hint="only the conflicting version has content"
             )
         objects, deadline = self._context.regions.objects, self._context.deadline()
-        async for reply in stream_object(await inbox.open_side(objects, row, side, side.size, deadline=deadline)):
+        async for reply in stream_object(
+            await inbox.open_conflict_version(objects, row, side, side.size, deadline=deadline)
+        ):
             if reply.HasField("head") and not request.current:  # a record's row has its name in place of a time
                 reply.head.modified_unix_ms = stamp_ms(origin_of(record.loser))
             yield reply
@@ -118,7 +120,7 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
         federation, row = await self._read_bucket(request.bucket)
         names = {region.number: region.name for region in federation.charter.regions}
         reply = pb.ListConflictDecisionsReply()
-        for decision in await inbox.decisions(self._context.meta, row.name, deadline=self._context.deadline()):
+        for decision in await inbox.read_decisions(self._context.meta, row.name, deadline=self._context.deadline()):
             reply.decisions.add(
                 key=decision.key,
                 id=inbox.format_conflict_id(decision.dot),
@@ -147,8 +149,8 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
 
     async def _read_bucket(self, name: str) -> tuple[Federation, BucketRow]:
         regions, deadline = self._context.regions, self._context.deadline()
-        federation = await regions.paxos.federation(deadline=deadline)
-        return federation, await fresh_bucket(regions.objects, name, deadline=deadline)
+        federation = await regions.paxos.read_federation(deadline=deadline)
+        return federation, await read_current_bucket(regions.objects, name, deadline=deadline)
 
     async def _find_conflict(self, row: BucketRow, key: str, conflict_id: str) -> ConflictRecord:
         KEY.check(key)
@@ -159,7 +161,7 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
         """Returns the first bytes of a version in the conflict, or why they cannot be read."""
         objects, deadline = self._context.regions.objects, self._context.deadline()
         try:
-            return await inbox.read_side(objects, row, side, PREVIEW_BYTES, deadline=deadline), ""
+            return await inbox.read_conflict_version(objects, row, side, PREVIEW_BYTES, deadline=deadline), ""
         except InvariantViolation:
             raise
         except DwError as error:

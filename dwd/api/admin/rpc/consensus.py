@@ -8,12 +8,12 @@ from dwd.api.admin.context import OPERATION_SECONDS, AdminContext
 from dwd.api.admin.rpc import members, recovery
 from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.rpc.leaders import is_forwarded_call, run_on_leader, stub_of
-from dwd.api.admin.rpc.raft_status import raft_status
+from dwd.api.admin.rpc.raft_status import fetch_raft_status
 from dwd.base.errors import DwError, NotFound
 from dwd.base.ids import GroupId, NodeId, hex_id, parse_hex_id
 from dwd.base.version import VERSION
 from dwd.meta.core.control.lookup import node_named
-from dwd.net.pki.trust import bundle_of
+from dwd.net.pki.trust import build_ca_bundle
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import consensus_pb2 as pb
@@ -27,7 +27,7 @@ TRANSFER_LEADERSHIP_SECONDS = 10.0
 class ConsensusServicer(Servicer, consensus_pb2_grpc.ConsensusServicer):
     async def RaftStatus(self, request: pb.RaftStatusRequest, context: Context) -> pb.RaftStatusReply:
         groups = frozenset(GroupId(group) for group in request.groups)
-        return await raft_status(self._context, groups, local=request.local)
+        return await fetch_raft_status(self._context, groups, local=request.local)
 
     async def ChangeMembers(self, request: pb.ChangeMembersRequest, context: Context) -> pb.ChangeMembersReply:
         return await members.change_members(self._context, request, forwarded=is_forwarded_call(context))
@@ -56,14 +56,14 @@ class ConsensusServicer(Servicer, consensus_pb2_grpc.ConsensusServicer):
 
     async def TellEpoch(self, request: pb.TellEpochRequest, context: Context) -> pb.TellEpochReply:
         topology = self._context.meta.view.topology_or_none()
-        authorities = b"" if topology is None else bundle_of(topology.authorities())
+        authorities = b"" if topology is None else build_ca_bundle(topology.authorities())
         stale = not self._context.meta.freshness.is_fresh()
         return pb.TellEpochReply(
             epoch=self._context.recovery.epoch, authorities=authorities, stale=stale, version=VERSION
         )
 
     async def Inspect(self, request: pb.InspectRequest, context: Context) -> pb.InspectReply:
-        return recovery.inspect(self._context)
+        return recovery.report_recovery_state(self._context)
 
     async def PrepareRecovery(self, request: pb.PrepareRecoveryRequest, context: Context) -> pb.PrepareRecoveryReply:
         await self._context.recovery.prepare(decode_order(request.order))
@@ -113,7 +113,7 @@ async def compact_group(
     group = GroupId(request.group)
     if forwarded:
         return pb.CompactGroupReply(nodes=[await _compact_locally(context, group)])
-    (status,) = (await raft_status(context, frozenset({group}), local=False)).groups
+    (status,) = (await fetch_raft_status(context, frozenset({group}), local=False)).groups
     holders = [NodeId(parse_hex_id(member.node)) for member in status.members]
     if request.node:
         node = node_named(context.meta.view.topology(), request.node).node

@@ -8,7 +8,7 @@ from __future__ import annotations
 from functools import partial
 
 from dwd.api.admin.context import AdminContext, DeviceReport
-from dwd.api.admin.rpc.base import Context, Servicer, ask_nodes
+from dwd.api.admin.rpc.base import Context, Servicer, call_nodes
 from dwd.api.admin.rpc.device_state import full_since_unix_ms, state_of
 from dwd.api.admin.settings.changes import change, parse_edit
 from dwd.base.ids import DeviceId, NodeId, hex_id, parse_hex_id
@@ -70,7 +70,7 @@ async def _list_local_devices(context: AdminContext) -> pb.ListDevicesReply:
 async def list_devices(context: AdminContext) -> pb.ListDevicesReply:
     """Lists the cluster's devices, sorted by node name and path."""
     topology, request = context.meta.view.topology(), pb.ListDevicesRequest(local=True)
-    replies: dict[NodeId, pb.ListDevicesReply] = await ask_nodes(
+    replies: dict[NodeId, pb.ListDevicesReply] = await call_nodes(
         context, lambda to: devices_pb2_grpc.DevicesStub(to).ListDevices, request, partial(_list_local_devices, context)
     )
     reported = {device.id: device for reply in replies.values() for device in reply.devices}

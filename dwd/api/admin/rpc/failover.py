@@ -11,7 +11,7 @@ from dwd.base.ids import JobId, job_name
 from dwd.base.regions import FederationConfig, Region, RegionState
 from dwd.cluster.failover.history import Entry
 from dwd.meta.core.control.replication.commands import GetCharter
-from dwd.meta.core.control.replication.federation_config import federation_of
+from dwd.meta.core.control.replication.federation_config import decode_federation
 from dwd.pb.admin.v1 import failover_pb2 as pb
 from dwd.pb.admin.v1 import failover_pb2_grpc
 from dwd.regions.failover.core import transitions
@@ -48,9 +48,10 @@ class FailoversServicer(Servicer, failover_pb2_grpc.FailoversServicer):
 
     async def ListFailovers(self, request: pb.ListFailoversRequest, context: Context) -> pb.ListFailoversReply:
         local = [
-            _describe_local_failover(entry) for entry in reversed(await self._context.survival.failovers.entries())
+            _describe_local_failover(entry)
+            for entry in reversed(await self._context.survival.failovers.list_failovers())
         ]
-        if federation_of(await self._context.meta.read(GetCharter(), deadline=self._context.deadline())) is None:
+        if decode_federation(await self._context.meta.read(GetCharter(), deadline=self._context.deadline())) is None:
             return pb.ListFailoversReply(failovers=local)
         config = await self._context.regions.failover.read_config()
         cross_region = [_describe_failover(config, record) for record in reversed(config.failovers)]
@@ -61,7 +62,9 @@ class FailoversServicer(Servicer, failover_pb2_grpc.FailoversServicer):
 
     async def SetAutoFailover(self, request: pb.AutoFailover, context: Context) -> pb.AutoFailover:
         failover = self._context.regions.failover
-        config = await failover.change(lambda config: transitions.set_auto_failover(config, request.after_seconds))
+        config = await failover.change_config(
+            lambda config: transitions.set_auto_failover(config, request.after_seconds)
+        )
         return self._describe_automatic(config)
 
     async def UndrainRegion(self, request: pb.UndrainRegionRequest, context: Context) -> pb.RegionHealth:
@@ -72,7 +75,7 @@ class FailoversServicer(Servicer, failover_pb2_grpc.FailoversServicer):
         ):
             await waive_refused_changes(failover, region)
             return _describe_health(await failover.read_health_matrix(), region)
-        config = await failover.change(lambda config: transitions.reopen(config, request.name))
+        config = await failover.change_config(lambda config: transitions.reopen(config, request.name))
         return _describe_health(await failover.read_health_matrix(), config.region_by_name(request.name))
 
     def _describe_automatic(self, config: FederationConfig) -> pb.AutoFailover:

@@ -28,7 +28,7 @@ from dwd.regions.membership.config_paxos import STEP_SECONDS
 from dwd.regions.replication import dead_letters
 from dwd.regions.replication.anti_entropy import Bookmark
 from dwd.regions.replication.comparison import BucketDiff, Cause
-from dwd.regions.replication.lag import backlogs, lag_of, shard_backlogs
+from dwd.regions.replication.lag import lag_of, read_backlogs, read_shard_backlogs
 from dwd.regions.replication.schedule import BANDWIDTH, parse_schedule, rate_at
 from dwd.runtime.concurrency import map_concurrent
 
@@ -53,12 +53,12 @@ class LinkState(StrEnum):
 class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
     async def GeoStatus(self, request: pb.GeoStatusRequest, context: Context) -> pb.GeoStatusReply:
         federation, peers = await select_peer_regions(self._context)
-        all_backlogs = await backlogs(self._context.meta, deadline=self._context.deadline())
+        all_backlogs = await read_backlogs(self._context.meta, deadline=self._context.deadline())
 
         async def describe_link(region: Region) -> pb.GeoLink:
             region_backlogs = [backlog for backlog in all_backlogs if backlog.region == region.number]
             link = pb.GeoLink(region=region.name, lag=self._summarize_lag(region_backlogs))
-            link.state, link.why = await link_state(self._context, federation, region, region_backlogs)
+            link.state, link.why = await probe_link_state(self._context, federation, region, region_backlogs)
             return link
 
         return pb.GeoStatusReply(region=federation.own.name, links=await map_concurrent(peers, describe_link))
@@ -70,10 +70,11 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
         if request.by_shard:
             for group in meta.holders(bucket) if bucket else meta.shards():
                 entries += [
-                    (group, backlog) for backlog in await shard_backlogs(meta, group, bucket=bucket, deadline=deadline)
+                    (group, backlog)
+                    for backlog in await read_shard_backlogs(meta, group, bucket=bucket, deadline=deadline)
                 ]
         else:
-            entries += [(None, backlog) for backlog in await backlogs(meta, bucket=bucket, deadline=deadline)]
+            entries += [(None, backlog) for backlog in await read_backlogs(meta, bucket=bucket, deadline=deadline)]
         reply = pb.GeoLagReply(more=len(entries) > LISTED_MAX)
         for shard, backlog in sorted(entries, key=lambda pair: pair[1].oldest)[:LISTED_MAX]:
             region = config.region_by_number(backlog.region).name
@@ -86,7 +87,7 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
             raise InvalidArgument("geo.selection", "a bucket and a key are required")
         _, peers = await select_peer_regions(self._context, bucket, request.region)
         reply = pb.GeoChanges()
-        for region in filter(meta.view.replication(bucket).holds, peers):
+        for region in filter(meta.view.replication(bucket).is_stored_in, peers):
             query = SurveyKey(bucket=bucket, region=region.number, key=request.key)
             page = await meta.read_key(bucket, request.key, query, deadline=deadline)
             if not page.sightings:
@@ -144,7 +145,9 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
         if selection.key and not selection.bucket:
             raise InvalidArgument("geo.selection", "a key requires a bucket")
         _, peers = await select_peer_regions(self._context, selection.bucket, selection.region)
-        all_backlogs = await backlogs(self._context.meta, bucket=selection.bucket, deadline=self._context.deadline())
+        all_backlogs = await read_backlogs(
+            self._context.meta, bucket=selection.bucket, deadline=self._context.deadline()
+        )
         return [
             (backlog.bucket, peer)
             for backlog in all_backlogs
@@ -189,7 +192,9 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
         This detects entries that only the peer has. A difference or an error is added to `reply`.
         """
         try:
-            if not await self._context.regions.accounts.is_equal(region, deadline=self._context.deadline(STEP_SECONDS)):
+            if not await self._context.regions.accounts.has_same_accounts(
+                region, deadline=self._context.deadline(STEP_SECONDS)
+            ):
                 reply.comparisons.add(region=region.name, trouble="users, keys or buckets are still being replicated")
         except DwError as error:
             reply.comparisons.add(region=region.name, trouble=error.message)
@@ -254,7 +259,7 @@ async def select_peer_regions(
     context: AdminContext, bucket: str = "", region: str = ""
 ) -> tuple[Federation, tuple[Region, ...]]:
     """Returns the federation and its peer regions, or only the named peer. Raises NotFound or InvalidArgument."""
-    federation = await context.regions.paxos.federation(deadline=context.deadline())
+    federation = await context.regions.paxos.read_federation(deadline=context.deadline())
     if bucket and (await context.meta.read(GetBucket(name=bucket), deadline=context.deadline())).bucket is None:
         raise NotFound("objects.no_such_bucket", f"bucket {bucket[:64]!r} not found", hint="see `dwctl bucket list`")
     peers = () if federation.own.witness else federation.peers()
@@ -267,7 +272,7 @@ async def select_peer_regions(
     return federation, tuple(peer for peer in peers if region in {"", peer.name})
 
 
-async def link_state(
+async def probe_link_state(
     context: AdminContext, federation: Federation, region: Region, backlogs: Sequence[Backlog]
 ) -> tuple[LinkState, str]:
     """Probes the replication link to `region`. Returns the link's state and the reason for that state."""

@@ -9,10 +9,10 @@ from typing import Any, TypeVar
 
 from dwd.api.admin.context import PEER_SECONDS, AdminContext
 from dwd.api.admin.filters import make_filter_error, parse_bucket_filter
-from dwd.api.admin.rpc.base import Context, Servicer, ask_nodes
+from dwd.api.admin.rpc.base import Context, Servicer, call_nodes
 from dwd.api.admin.rpc.cluster_health import format_shard_list
 from dwd.api.admin.rpc.protection import report_local_protection, sum_protection
-from dwd.api.admin.rpc.redundancy import bucket_redundancy, encode_redundancy, local_redundancy, survival
+from dwd.api.admin.rpc.redundancy import count_bucket_redundancy, encode_redundancy, local_redundancy, survival
 from dwd.api.admin.settings.changes import change, parse_edit
 from dwd.api.admin.why.explanation import RECOVER
 from dwd.base.errors import InvalidArgument, NotFound
@@ -48,7 +48,9 @@ class HealingServicer(Servicer, heal_pb2_grpc.HealingServicer):
         local_request = pb.BucketHoldingRequest(bucket=request.bucket, local=True)
         answers = await call_on_all_nodes(self._context, "BucketHolding", local_request, own)
         shards = [survival(shard) for _, answer in answers if answer is not None for shard in answer.shards]
-        redundancy = await bucket_redundancy(self._context, request.bucket, shards, silent=_list_unreachable(answers))
+        redundancy = await count_bucket_redundancy(
+            self._context, request.bucket, shards, silent=_list_unreachable(answers)
+        )
         return encode_redundancy(request.bucket, redundancy)
 
     async def ListRepairs(self, request: pb.ListRepairsRequest, context: Context) -> pb.ListRepairsReply:
@@ -284,7 +286,7 @@ async def call_on_all_nodes(
 ) -> list[tuple[NodeRow, Reply | None]]:
     """Calls a Healing method on all nodes. Returns each node's reply, or None if it did not respond in time."""
     rows = context.meta.view.topology().nodes
-    replies = await ask_nodes(context, lambda to: getattr(heal_pb2_grpc.HealingStub(to), method), request, own)
+    replies = await call_nodes(context, lambda to: getattr(heal_pb2_grpc.HealingStub(to), method), request, own)
     return [(row, replies.get(row.node)) for row in rows]
 
 

@@ -16,7 +16,7 @@ from dwd.api.admin.single_sign_on import SingleSignOn
 from dwd.base.errors import InvalidArgument, NotFound, Unavailable
 from dwd.base.units import KIB, format_duration
 from dwd.meta.core.control.iam import entities
-from dwd.meta.core.control.iam.entities import DOCUMENT, Entity, Verb, edit_of
+from dwd.meta.core.control.iam.entities import DOCUMENT, Entity, Verb, build_edit
 from dwd.net.http.tls import require_certificates
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.access.document import read_policy
@@ -24,7 +24,7 @@ from dwd.objects.access.facts import list_absent_keys
 from dwd.objects.access.principals import ROLE, user_arn
 from dwd.objects.iam import oidc
 from dwd.objects.iam.issuer import SECONDS_DEFAULT, SECONDS_LIMIT, SECONDS_MIN, ensure_sealing_key
-from dwd.objects.iam.key_use import last_uses
+from dwd.objects.iam.key_use import read_last_uses
 from dwd.objects.iam.policies import BUILT_IN, document_of
 from dwd.pb.admin.v1 import admin_pb2, iam_pb2_grpc
 from dwd.pb.admin.v1 import iam_pb2 as pb
@@ -74,7 +74,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
             self._context, Entity.GROUP, request.name, iam.build_references(Entity.POLICY, request.policies)
         )
         members = await self._build_link_edits(Entity.USER, Entity.GROUP.reference(request.name), request.users)
-        await iam.change(self._context, group, *members)
+        await iam.commit_iam_edits(self._context, group, *members)
         return self._describe_group(request.name)
 
     async def ListIamGroups(self, request: pb.ListIamRequest, context: Context) -> pb.ListIamGroupsReply:
@@ -82,7 +82,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
 
     async def SetIamGroup(self, request: pb.SetIamGroupRequest, context: Context) -> pb.IamGroup:
         reference = Entity.GROUP.reference(request.name)
-        await iam.change(
+        await iam.commit_iam_edits(
             self._context,
             *await self._build_link_edits(Entity.USER, reference, request.add_users, request.remove_users),
         )
@@ -103,7 +103,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         }
         role = iam.build_create_edit(self._context, Entity.ROLE, request.name, attributes)
         trusted = await self._build_link_edits(Entity.USER, Entity.ROLE.reference(request.name), request.users)
-        await iam.change(self._context, role, *trusted)
+        await iam.commit_iam_edits(self._context, role, *trusted)
         _ = await ensure_sealing_key(self._context.meta, self._context.keyring(), self._context.deadline())
         return self._describe_role(request.name)
 
@@ -128,7 +128,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
             changes[entities.GENERATION] = secrets.token_hex(8)
         reference = Entity.ROLE.reference(request.name)
         trusted = await self._build_link_edits(Entity.USER, reference, request.add_users, request.remove_users)
-        await iam.change(self._context, edit_of(Entity.ROLE, request.name, changes), *trusted)
+        await iam.commit_iam_edits(self._context, build_edit(Entity.ROLE, request.name, changes), *trusted)
         return self._describe_role(request.name)
 
     async def DeleteIamRole(self, request: pb.IamName, context: Context) -> pb.DeleteIamReply:
@@ -177,7 +177,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
     async def GetAccessKey(self, request: pb.GetAccessKeyRequest, context: Context) -> admin_pb2.AccessKey:
         row, meta = await users.set_access_key(self._context, request.id, enabled=None), self._context.meta
         await self._refresh_view()
-        key = key_message(meta.view, row, await last_uses(meta, self._context.clock))
+        key = key_message(meta.view, row, await read_last_uses(meta, self._context.clock))
         key.policy = meta.view.iam(Entity.KEY, row.access_key).get(DOCUMENT, "")
         return key
 
@@ -195,7 +195,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
             )
         if not edits:
             raise InvalidArgument("iam.nobody", "a user, a group or a role is required", hint="name at least one")
-        await iam.change(self._context, *edits)
+        await iam.commit_iam_edits(self._context, *edits)
         return self._describe_policy(request.name)
 
     async def _build_link_edits(
@@ -217,7 +217,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         ]
 
     async def _delete(self, kind: Entity, name: str, *before: entities.IamEdit) -> pb.DeleteIamReply:
-        await iam.change(self._context, *before, edit_of(kind, name, {}, Verb.DELETE))
+        await iam.commit_iam_edits(self._context, *before, build_edit(kind, name, {}, Verb.DELETE))
         return pb.DeleteIamReply()
 
     async def _describe_all(self, kind: Entity, message: Callable[[str], M]) -> list[M]:

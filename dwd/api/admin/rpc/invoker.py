@@ -13,7 +13,7 @@ from google.protobuf.message import Message
 
 from dwd.api.admin.rpc.handlers import Servicers, resolve_method
 from dwd.api.admin.rpc.middleware import calls
-from dwd.api.admin.rpc.middleware.interceptor import identify
+from dwd.api.admin.rpc.middleware.interceptor import record_caller
 from dwd.api.plugins.access import PREFIX
 from dwd.api.plugins.registry import METHODS, require_method
 from dwd.base.errors import DwError, PermissionDenied
@@ -31,7 +31,7 @@ class AdminCall:
     def __init__(self, origin: Request, peer: Peer, role: Role, method: str, message: Callable[[], Message]) -> None:
         self.peer, self.role, self.message = peer, role, message
         self.request = calls.build_request(origin, method)
-        identify(self.request, peer, role)
+        record_caller(self.request, peer, role)
 
 
 @frozen(kw_only=False)

@@ -81,7 +81,7 @@ async def _describe_layout(context: AdminContext, profile_name: str) -> pb.Layou
     view.profile, view.fragments = profile.scheme, profile.fragments
     view.bytes = len(topology.layouts[-1].layout)
     _add_devices(view, context, layout)
-    used, complete = await layouts.blocks_by_epoch(context)
+    used, complete = await layouts.count_blocks_by_epoch(context)
     for row in reversed(topology.layouts):
         older = context.topology.layout_of(row.epoch)
         view.epochs.add(
@@ -98,7 +98,7 @@ async def _describe_layout(context: AdminContext, profile_name: str) -> pb.Layou
 def _add_devices(view: pb.LayoutView, context: AdminContext, layout: Layout) -> None:
     names = _map_node_names(context)
     placed = {device.device: device for device in layout.devices}
-    slots_by_device = layout.slots_held(view.fragments)
+    slots_by_device = layout.count_slots_by_device(view.fragments)
     slots, weight = sum(slots_by_device.values()), sum(device.weight for device in layout.devices)
     known = context.topology.devices()
     shown = (device for device in known.values() if device.health is not DeviceHealth.LOST)

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
 from dwd.api.admin.context import OPERATION_SECONDS, AdminContext
-from dwd.api.admin.rpc.raft_status import raft_status
+from dwd.api.admin.rpc.raft_status import fetch_raft_status
 from dwd.base.errors import Unavailable
 from dwd.base.ids import GroupId, NodeId, parse_hex_id
 from dwd.net.pki.peers import PeerKind
@@ -38,7 +38,7 @@ async def run_on_leader(
 
     Raises NotFound for an unknown group, and Unavailable if it has no leader.
     """
-    leader = await leader_of(context, group, search=not forwarded)
+    leader = await find_group_leader(context, group, search=not forwarded)
     if leader == context.node:
         return await here()
     if forwarded or not leader:
@@ -53,10 +53,10 @@ async def run_on_leader(
     return await there(stub_of(context, leader), OPERATION_SECONDS)
 
 
-async def leader_of(context: AdminContext, group: GroupId, *, search: bool) -> NodeId:
+async def find_group_leader(context: AdminContext, group: GroupId, *, search: bool) -> NodeId:
     """Returns the group's leader, or 0 if none is known. With `search`, it asks all nodes and may raise NotFound."""
     known = context.host.leader_node(group)
     if known or not search:
         return known
-    (status,) = (await raft_status(context, frozenset({group}), local=False)).groups
+    (status,) = (await fetch_raft_status(context, frozenset({group}), local=False)).groups
     return NodeId(parse_hex_id(status.leader)) if status.leader else NodeId(0)

@@ -13,7 +13,7 @@ from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.core.control.commands import NO_QUOTA, REPLACES_VERSION, Holder, Quota, SetQuota
 from dwd.meta.core.control.queries import GetBucket, GetUser
 from dwd.meta.core.control.rows import BucketRow, UserRow
-from dwd.meta.usage import buckets_of, conflict_bytes_in, group_buckets_by_shard, usage
+from dwd.meta.usage import conflict_bytes_in, group_buckets_by_shard, iter_bucket_usage, list_user_buckets
 from dwd.net.middleware.current import record_audit_change
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.lifecycle.core.days import DAY
@@ -78,7 +78,9 @@ class LifecycleServicer(Servicer, lifecycle_pb2_grpc.LifecycleServicer):
 
     async def ShowQuota(self, request: pb.ShowQuotaRequest, context: Context) -> pb.QuotaInfo:
         return _describe_quota(
-            await quota_of(self._context, _parse_holder(request.holder), request.name, all_regions=request.all_regions)
+            await read_quota(
+                self._context, _parse_holder(request.holder), request.name, all_regions=request.all_regions
+            )
         )
 
     async def SetQuota(self, request: pb.SetQuotaRequest, context: Context) -> pb.QuotaInfo:
@@ -90,7 +92,7 @@ class LifecycleServicer(Servicer, lifecycle_pb2_grpc.LifecycleServicer):
         )
 
 
-async def quota_of(context: AdminContext, holder: Holder, name: str, *, all_regions: bool = False) -> QuotaView:
+async def read_quota(context: AdminContext, holder: Holder, name: str, *, all_regions: bool = False) -> QuotaView:
     """Returns the quota and usage of a bucket or user. Raises NotFound."""
     meta, deadline = context.meta, context.deadline()
     await meta.refresh_view(deadline=deadline)
@@ -99,18 +101,18 @@ async def quota_of(context: AdminContext, holder: Holder, name: str, *, all_regi
         row, buckets = (await meta.read(GetBucket(name=name), deadline=deadline)).bucket, [name]
     else:
         row = (await meta.read(GetUser(name=name), deadline=deadline)).user
-        buckets = await buckets_of(meta, name)
+        buckets = await list_user_buckets(meta, name)
     if row is None:
         what = holder.name.lower()
         raise NotFound(f"quota.no_such_{what}", f"{what} {name} not found", hint=f"see `dwctl {what} list`")
     sizes = objects = 0
-    async for used in usage(meta, buckets, deadline=deadline):
+    async for used in iter_bucket_usage(meta, buckets, deadline=deadline):
         sizes, objects = sizes + used.bytes, objects + used.objects
     for group, names in group_buckets_by_shard(meta, buckets).items():
         conflicts = await conflict_bytes_in(meta, group, deadline=deadline)
         sizes += sum(conflicts.get(bucket, 0) for bucket in names)
     if all_regions:
-        await context.regions.paxos.federation(deadline=deadline)
+        await context.regions.paxos.read_federation(deadline=deadline)
         fetch_remote_usage = context.regions.objects.quotas.abroad
         remote_usage = (
             [] if fetch_remote_usage is None else list((await fetch_remote_usage(buckets, deadline)).values())
@@ -132,7 +134,7 @@ async def set_quota(
 ) -> QuotaView:
     """Sets a quota. Other nodes enforce it a moment later. Raises NotFound or InvalidArgument."""
     if all_regions:  # only in a region do all nodes know that field of the command
-        await context.regions.paxos.federation(deadline=context.deadline())
+        await context.regions.paxos.read_federation(deadline=context.deadline())
     meta, deadline = context.meta, context.deadline()
     while True:  # until the deadline; the record must name the quota that this change has really replaced
         await meta.refresh_view(deadline=deadline)
@@ -146,7 +148,7 @@ async def set_quota(
             if error.code != "meta.quota_changed":
                 raise
     record_audit_change("quota", before, quota)
-    return await quota_of(context, holder, name, all_regions=all_regions)
+    return await read_quota(context, holder, name, all_regions=all_regions)
 
 
 def _describe_class(view: ClassView) -> pb.StorageClass:

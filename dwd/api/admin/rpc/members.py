@@ -17,7 +17,7 @@ from dwd.meta.core import pins
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.lookup import node_named
 from dwd.meta.core.control.rows import Liveness
-from dwd.meta.core.membership import THREE_AND_TWO, Desired, choose_members, pin_of
+from dwd.meta.core.membership import THREE_AND_TWO, Desired, choose_members, find_pinned_members
 from dwd.meta.core.pins import Pin, voters_setting
 from dwd.net.rpc.calls import call
 from dwd.pb.admin.v1 import consensus_pb2 as pb
@@ -49,7 +49,7 @@ async def change_members(
         if request.group != AUDIT_GROUP or request.verb != _Verb.AUTO or request.voters or forwarded:
             raise
     # A leaderless audit group can still be unpinned, or its pin would block the removal of lost nodes.
-    name = pins.setting_of(AUDIT_GROUP)
+    name = pins.pin_setting_name(AUDIT_GROUP)
     changed = bool(context.meta.view.topology().setting(name)) and not request.dry_run
     if changed:
         await context.meta.control(SetSetting(name=name, value=""), deadline=context.deadline())
@@ -62,16 +62,16 @@ async def _change_on_leader(context: AdminContext, request: pb.ChangeMembersRequ
     group = GroupId(request.group)
     topology = context.meta.view.topology()
     status = context.host.status(group)
-    present = pin_of(topology, group)
+    present = find_pinned_members(topology, group)
     requested, remarks = _plan_membership(context, request, status, present)
-    before, after = topology.setting(pins.setting_of(group)), pins.encode_pin(requested) if requested else ""
+    before, after = topology.setting(pins.pin_setting_name(group)), pins.encode_pin(requested) if requested else ""
     old_voters = topology.setting(voters_setting(group))
     voters = _encode_voters(request) if request.voters else old_voters
     changes = before != after or old_voters != voters
     if request.voters and not request.dry_run:
         await context.meta.control(SetSetting(name=voters_setting(group), value=voters), deadline=context.deadline())
     if before != after and not request.dry_run:
-        command = SetSetting(name=pins.setting_of(group), value=after, expected=before)
+        command = SetSetting(name=pins.pin_setting_name(group), value=after, expected=before)
         await context.meta.control(command, deadline=context.deadline())
         _log.info("members pinned" if requested else "membership set to automatic", group=group, wanted=after)
     reply = pb.ChangeMembersReply(
@@ -102,7 +102,9 @@ def _encode_voters(request: pb.ChangeMembersRequest) -> str:
 
 def _convert_to_pin(group: GroupId, members: Desired) -> Pin:
     """Converts the automatically chosen membership to a pin."""
-    roles = {node: role for node in (*members.voting, *members.learners) if (role := members.role_of(node)) is not None}
+    roles = {
+        node: role for node in (*members.voting_nodes, *members.learners) if (role := members.role_of(node)) is not None
+    }
     return Pin(group=group, roles=roles)
 
 

@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 
 from dwd.api.admin.context import AdminContext
-from dwd.api.admin.rpc.base import ask_nodes
+from dwd.api.admin.rpc.base import call_nodes
 from dwd.base.errors import DwError, NotFound
 from dwd.base.ids import GroupId, LogIndex, NodeId, group_kind, hex_id
 from dwd.base.units import counted
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness, NodeRow
-from dwd.meta.core.membership import compute_target_members, list_pending_changes, pin_of
+from dwd.meta.core.membership import compute_target_members, find_pinned_members, list_pending_changes
 from dwd.pb.admin.v1 import consensus_pb2 as pb
 from dwd.pb.admin.v1 import consensus_pb2_grpc
 from dwd.raft.core.types import Member, MemberRole, Role
@@ -27,7 +27,7 @@ DOING_MAX = 4
 """The most pending membership changes that a status lists."""
 
 
-async def raft_status(context: AdminContext, groups: Collection[GroupId], *, local: bool) -> pb.RaftStatusReply:
+async def fetch_raft_status(context: AdminContext, groups: Collection[GroupId], *, local: bool) -> pb.RaftStatusReply:
     """Returns the status of the named groups, or of all. Raises NotFound for an unknown group."""
     if local:
         return get_local_raft_status(context, groups)
@@ -78,7 +78,7 @@ def _add_pending_changes(replica: pb.RaftReplica, status: GroupStatus, topology:
     If the stored member list (the pin) is corrupt, the error is reported in the reply instead of raised.
     """
     try:
-        replica.membership = "pinned" if pin_of(topology, status.group) is not None else "auto"
+        replica.membership = "pinned" if find_pinned_members(topology, status.group) is not None else "auto"
         pending = list_pending_changes(
             compute_target_members(topology, status.group, status.configuration), status.configuration
         )
@@ -116,7 +116,7 @@ async def _ask(
     """Fetches from each of `nodes` the status of its own replicas of `groups`."""
     request = pb.RaftStatusRequest(groups=groups, local=True)
     own = get_local_raft_status(context, groups) if context.node in nodes else pb.RaftStatusReply()
-    return await ask_nodes(context, lambda to: consensus_pb2_grpc.ConsensusStub(to).RaftStatus, request, own, nodes)
+    return await call_nodes(context, lambda to: consensus_pb2_grpc.ConsensusStub(to).RaftStatus, request, own, nodes)
 
 
 def _describe_local_node(context: AdminContext) -> pb.RaftNode:

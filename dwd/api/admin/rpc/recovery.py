@@ -15,7 +15,7 @@ from functools import partial
 import structlog
 
 from dwd.api.admin.context import OPERATION_SECONDS, PEER_SECONDS, AdminContext
-from dwd.api.admin.recoveries import build_audit_gap_event, build_record_command, records
+from dwd.api.admin.recoveries import build_audit_gap_event, build_record_command, list_recovery_records
 from dwd.api.admin.rpc.leaders import stub_of
 from dwd.base.errors import Conflict, DwError, InvalidArgument, SafetyRefused, Unavailable
 from dwd.base.frozen import frozen
@@ -60,7 +60,7 @@ class _Answer:
     orders: tuple[RecoveryOrder, ...]
 
 
-def inspect(context: AdminContext) -> pb.InspectReply:
+def report_recovery_state(context: AdminContext) -> pb.InspectReply:
     """Returns this node's report and saved recovery orders."""
     return pb.InspectReply(
         report=encode_report(context.recovery.report()),
@@ -133,7 +133,7 @@ def list_recoveries(context: AdminContext) -> pb.ListRecoveriesReply:
                 groups=record.groups,
                 groups_with_losses=record.groups_with_losses,
             )
-            for record in records(context.meta.view.topology())
+            for record in list_recovery_records(context.meta.view.topology())
         ]
     )
 

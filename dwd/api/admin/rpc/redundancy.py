@@ -51,7 +51,7 @@ class BucketRedundancy:
         return sorted((losses, count) for losses, count in self.survives.items() if losses < self.promised)
 
 
-async def bucket_redundancy(
+async def count_bucket_redundancy(
     context: AdminContext, bucket: str, shards: Iterable[Survival], *, silent: Iterable[str]
 ) -> BucketRedundancy:
     """Combines the leaders' reports in `shards`. `silent` names the unresponsive nodes.

@@ -88,7 +88,7 @@ class RegionsServicer(Servicer, regions_pb2_grpc.RegionsServicer):
 
     async def ShowAccounts(self, request: pb.ShowAccountsRequest, context: Context) -> pb.ShowAccountsReply:
         deadline = self._context.deadline()
-        federation = await self._context.regions.paxos.federation(deadline=deadline)
+        federation = await self._context.regions.paxos.read_federation(deadline=deadline)
         names = {region.number: region.name for region in federation.charter.regions}
         return pb.ShowAccountsReply(
             regions=await map_concurrent(() if federation.own.witness else federation.peers(), self._compare_accounts),
@@ -104,7 +104,7 @@ class RegionsServicer(Servicer, regions_pb2_grpc.RegionsServicer):
 
     async def MergeBucket(self, request: pb.MergeBucketRequest, context: Context) -> pb.MergeBucketReply:
         meta, deadline = self._context.meta, self._context.deadline()
-        federation = await self._context.regions.paxos.federation(deadline=deadline)
+        federation = await self._context.regions.paxos.read_federation(deadline=deadline)
         unsettled = (await meta.read(SumAccounts(), deadline=deadline)).unsettled
         row = meta.view.bucket(request.bucket)
         conflicting = [
@@ -131,7 +131,9 @@ class RegionsServicer(Servicer, regions_pb2_grpc.RegionsServicer):
 
     async def _compare_accounts(self, region: Region) -> pb.AccountsOfRegion:
         try:
-            equal = await self._context.regions.accounts.is_equal(region, deadline=self._context.deadline(STEP_SECONDS))
+            equal = await self._context.regions.accounts.has_same_accounts(
+                region, deadline=self._context.deadline(STEP_SECONDS)
+            )
         except DwError as error:
             return pb.AccountsOfRegion(region=region.name, trouble=error.message)
         return pb.AccountsOfRegion(region=region.name, equal=equal)

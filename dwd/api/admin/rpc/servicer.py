@@ -22,14 +22,14 @@ from dwd.meta.core.control.lookup import node_named
 from dwd.meta.core.control.queries import GetBucket, ListBuckets
 from dwd.meta.core.control.rows import AccessKeyRow, Domain, NodeAddresses, Standing
 from dwd.meta.core.versions import OLDEST
-from dwd.meta.usage import usage
+from dwd.meta.usage import iter_bucket_usage
 from dwd.meta.view import ControlView
 from dwd.net.keys.access_keys import AccessKey
 from dwd.net.pki.peers import PeerKind
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.context import bucket_info
-from dwd.objects.iam.key_use import last_uses
+from dwd.objects.iam.key_use import read_last_uses
 from dwd.objects.values import BucketInfo, Caller
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from dwd.pb.admin.v1 import admin_pb2_grpc
@@ -79,7 +79,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
         return await list_settings(self._context, request)
 
     async def CreateBucket(self, request: pb.CreateBucketRequest, context: Context) -> pb.Bucket:
-        owner = request.owner or await users.first_admin(self._context)
+        owner = request.owner or await users.find_first_admin(self._context)
         caller = Caller(user=owner, access_key="", admin=True)
         bucket = await self._context.objects.create_bucket(
             caller,
@@ -126,7 +126,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
         return bucket
 
     async def _add_usage(self, buckets: Mapping[str, pb.Bucket], deadline: float) -> None:
-        async for used in usage(self._context.meta, buckets, deadline=deadline):
+        async for used in iter_bucket_usage(self._context.meta, buckets, deadline=deadline):
             bucket = buckets[used.bucket]
             bucket.objects += used.objects
             bucket.bytes += used.bytes
@@ -189,7 +189,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
         return pb.DeleteUserReply()
 
     async def GetUser(self, request: pb.GetUserRequest, context: Context) -> pb.User:
-        user, uses = await users.user_view(self._context, request.name), await self._read_key_uses()
+        user, uses = await users.read_user(self._context, request.name), await self._read_key_uses()
         return _describe_user(self._context.meta.view, user, uses)
 
     async def ListUsers(self, request: pb.ListUsersRequest, context: Context) -> pb.ListUsersReply:
@@ -226,7 +226,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
     async def _read_key_uses(self) -> Mapping[str, int]:
         """Returns when each key was last used. It also refreshes the local replica of policies and limits."""
         await self._context.meta.refresh_view(deadline=self._context.deadline())
-        return await last_uses(self._context.meta, self._context.clock)
+        return await read_last_uses(self._context.meta, self._context.clock)
 
 
 async def list_settings(context: AdminContext, request: pb.ListSettingsRequest) -> pb.ListSettingsReply:

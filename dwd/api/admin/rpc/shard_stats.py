@@ -44,7 +44,7 @@ async def _read_shard_stats(context: AdminContext, group: GroupId) -> pb.ShardFi
             if leads:
                 counts = await context.meta.counts(group, deadline=context.deadline(FIGURES_SECONDS))
             else:
-                counts = await context.meta.last_counts(group)
+                counts = await context.meta.read_local_counts(group)
                 age = context.host.silent_seconds(group)
                 if age is not None:
                     figures.age_seconds = age

@@ -16,11 +16,11 @@ from dwd.cluster.sharding.core.facts import ShardFacts
 from dwd.cluster.sharding.core.forecast import ERROR_MAX, HORIZON, Forecaster
 from dwd.cluster.sharding.core.keys import Spread, find_load_median, key_text
 from dwd.cluster.sharding.core.rules import Rules, rules_of
-from dwd.cluster.sharding.core.split_policy import describe
+from dwd.cluster.sharding.core.split_policy import describe_load_spread
 from dwd.cluster.sharding.rpc.reports import encode_load, encode_report
 from dwd.cluster.sharding.store import DECISIONS_KEPT
 from dwd.meta.core.load_sketch import HOT_KEYS
-from dwd.meta.core.membership import pin_of
+from dwd.meta.core.membership import find_pinned_members
 from dwd.net.rpc.calls import call
 from dwd.pb.admin.v1 import shards_pb2 as pb
 from dwd.pb.admin.v1 import shards_pb2_grpc
@@ -30,10 +30,10 @@ HOT_SHARDS_MAX = 16
 
 class ShardsServicer(Servicer, shards_pb2_grpc.ShardsServicer):
     async def ListShards(self, request: pb.ListShardsRequest, context: Context) -> pb.ListShardsReply:
-        return await self.listing()
+        return await self.list_shards()
 
-    async def listing(self) -> pb.ListShardsReply:
-        shards, rules = await self._context.shards.survey.shards(), self._read_rules()
+    async def list_shards(self) -> pb.ListShardsReply:
+        shards, rules = await self._context.shards.survey.fetch_shards(), self._read_rules()
         return pb.ListShardsReply(shards=self._describe_shards(shards, rules), mode=rules.mode)
 
     async def ShowShard(self, request: pb.ShowShardRequest, context: Context) -> pb.ShowShardReply:
@@ -46,14 +46,14 @@ class ShardsServicer(Servicer, shards_pb2_grpc.ShardsServicer):
             shard=self._describe_shards((shard,), rules)[0],
             pressure=str(rules.pressure(shard)),
             spread=median.spread,
-            spread_words=describe(median),
+            spread_words=describe_load_spread(median),
             load_median_hex=median.key.hex() if median.spread is Spread.SHARED else "",
-            pinned=pin_of(self._context.meta.view.topology(), shard.group) is not None,
+            pinned=find_pinned_members(self._context.meta.view.topology(), shard.group) is not None,
         )
 
     async def ListHotKeys(self, request: pb.ListHotKeysRequest, context: Context) -> pb.ListHotKeysReply:
         survey, limit = self._context.shards.survey, min(request.limit or HOT_KEYS, HOT_KEYS)
-        shards = [await survey.shard(request.shard)] if request.shard else list(await survey.shards())
+        shards = [await survey.shard(request.shard)] if request.shard else list(await survey.fetch_shards())
         shards.sort(key=lambda shard: -shard.load.operations)
         hot_keys, remarks = [], []
         bounds = [0.0, *(shard.load.operations for shard in shards[HOT_SHARDS_MAX:])]
@@ -66,7 +66,7 @@ class ShardsServicer(Servicer, shards_pb2_grpc.ShardsServicer):
                 hot_keys.append(pb.HotKeyInfo(key=key_text(hot_key.key), shard=shard.group, **figures))
             median = find_load_median(keys, shard.start, shard.end, trickle=self._read_rules().idle_threshold)
             if median.spread in {Spread.SINGLE_KEY, Spread.MOVING}:
-                remarks.append(f"shard {shard.group}: {describe(median)}")
+                remarks.append(f"shard {shard.group}: {describe_load_spread(median)}")
         hot_keys.sort(key=lambda hot_key: -hot_key.operations)
         unlisted = max([*bounds, *(hot_key.operations for hot_key in hot_keys[limit:])])
         return pb.ListHotKeysReply(keys=hot_keys[:limit], unlisted=unlisted, remarks=remarks)
@@ -97,7 +97,7 @@ class ShardsServicer(Servicer, shards_pb2_grpc.ShardsServicer):
 
     async def ExplainShardMode(self, request: pb.ExplainShardModeRequest, context: Context) -> pb.ExplainShardModeReply:
         admin, rules = self._context, self._read_rules()
-        (budget, _), shards = await admin.shards.store.read_budget(), await admin.shards.survey.shards()
+        (budget, _), shards = await admin.shards.store.read_budget(), await admin.shards.survey.fetch_shards()
         now_ms = admin.clock.unix_ms()
         return pb.ExplainShardModeReply(
             chosen=rules.chosen,
@@ -111,13 +111,13 @@ class ShardsServicer(Servicer, shards_pb2_grpc.ShardsServicer):
             gap_seconds=rules.gap_seconds,
             gap_left_seconds=budget.gap_left_seconds(now_ms, rules.gap_seconds),
             budget_keys=daily_budget(sum(shard.objects for shard in shards), rules.budget_share),
-            spent_keys=budget.spent(now_ms),
+            spent_keys=budget.count_moved_keys(now_ms),
         )
 
     async def ListShardDecisions(
         self, request: pb.ListShardDecisionsRequest, context: Context
     ) -> pb.ListShardDecisionsReply:
-        rows = await self._context.shards.store.decisions(request.shard, request.limit or DECISIONS_KEPT)
+        rows = await self._context.shards.store.list_decisions(request.shard, request.limit or DECISIONS_KEPT)
         return pb.ListShardDecisionsReply(decisions=[pb.ShardDecision(**asdict(row)) for row in rows])
 
     async def TellShards(self, request: pb.TellShardsRequest, context: Context) -> pb.TellShardsReply:

@@ -8,24 +8,24 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from dwd.api.admin.context import AdminContext, CertificateStatus
-from dwd.api.admin.operators import operator_alarms
+from dwd.api.admin.operators import list_operator_warnings
 from dwd.api.admin.points import CLUSTER_STATUS, NODE_STATUS
-from dwd.api.admin.regions import summary
-from dwd.api.admin.rpc.base import Context, Servicer, ask_nodes
+from dwd.api.admin.regions import summarize_regions
+from dwd.api.admin.rpc.base import Context, Servicer, call_nodes
 from dwd.api.admin.rpc.cluster_health import assess_health
 from dwd.api.admin.rpc.device_state import full_since_unix_ms, state_of
 from dwd.api.admin.rpc.protection import add_capacity, add_protection, report_local_protection
 from dwd.api.admin.rpc.shard_stats import add_local_stats, add_stats, count_buckets_if_fresh
 from dwd.api.plugins.access import role_name
 from dwd.base.ids import GroupId, NodeId, group_kind, hex_id
-from dwd.base.units import time_left
+from dwd.base.units import format_time_left
 from dwd.blocks.healing.core.heal_settings import FULLY_REDUNDANT
 from dwd.blocks.placement.stored import count_single_copy_buckets
-from dwd.meta.core.absences import AbsenceKind, absences
+from dwd.meta.core.absences import AbsenceKind, list_absences
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceState, Liveness, NodeRow, OperatorRow, Standing
 from dwd.net.pki.peers import load_certificate
-from dwd.net.pki.renewal import Alarm, Life, alarm_of, get_validity_period
+from dwd.net.pki.renewal import Alarm, Life, get_expiry_alarm, get_validity_period
 from dwd.net.pki.trust import authority_name
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from dwd.pb.admin.v1 import admin_pb2_grpc
@@ -42,10 +42,10 @@ class StatusServicer(Servicer):
         return await cluster_status(self._context)
 
     async def NodeStatus(self, request: pb.NodeStatusRequest, context: Context) -> pb.NodeStatusReply:
-        return await node_status(self._context)
+        return await collect_node_status(self._context)
 
 
-async def node_status(context: AdminContext) -> pb.NodeStatusReply:
+async def collect_node_status(context: AdminContext) -> pb.NodeStatusReply:
     """Returns this node's status.
 
     Figures that a slow or full disk would delay are omitted, so the reply arrives within the caller's timeout.
@@ -110,11 +110,11 @@ async def node_status(context: AdminContext) -> pb.NodeStatusReply:
 async def cluster_status(context: AdminContext) -> pb.ClusterStatusReply:
     """Collects the status of all nodes concurrently. A node that does not respond in time is shown as unreachable."""
     topology = context.meta.view.topology()
-    replies: dict[NodeId, pb.NodeStatusReply] = await ask_nodes(
+    replies: dict[NodeId, pb.NodeStatusReply] = await call_nodes(
         context,
         lambda to: admin_pb2_grpc.AdminStub(to).NodeStatus,
         pb.NodeStatusRequest(),
-        lambda: node_status(context),
+        lambda: collect_node_status(context),
     )
     reply = pb.ClusterStatusReply(
         cluster_id=context.cluster, answered_by=hex_id(context.node), recovery_epoch=context.recovery.epoch
@@ -123,7 +123,7 @@ async def cluster_status(context: AdminContext) -> pb.ClusterStatusReply:
         reply.cluster_name = topology.cluster.name
     if topology.layout is not None:
         reply.layout_epoch = topology.layout.epoch
-    reply.regions = await summary(context)
+    reply.regions = await summarize_regions(context)
     reply.now_unix_ms = context.clock.unix_ms()
     reply.authorities.extend(authority_infos(topology, reply.now_unix_ms))
     reply.redundancy.single_copy_buckets = count_single_copy_buckets(context.meta.view, context.topology)
@@ -165,7 +165,7 @@ def _add_operators(reply: pb.ClusterStatusReply, rows: Iterable[OperatorRow]) ->
     reply.operators.extend(
         pb.OperatorLife(name=row.name, role=role_name(row.role), ends_unix_ms=row.expires_unix_ms) for row in enabled
     )
-    reply.reasons.extend(operator_alarms(enabled, reply.now_unix_ms))
+    reply.reasons.extend(list_operator_warnings(enabled, reply.now_unix_ms))
 
 
 def _add_nodes(reply: pb.ClusterStatusReply, topology: Topology, replies: dict[NodeId, pb.NodeStatusReply]) -> None:
@@ -180,11 +180,11 @@ def _add_nodes(reply: pb.ClusterStatusReply, topology: Topology, replies: dict[N
 
 def _add_maintenance_and_failover(reply: pb.ClusterStatusReply, topology: Topology) -> None:
     infos = {row.node: info for row, info in zip(topology.nodes, reply.nodes, strict=True)}
-    for node, absence in absences(topology, AbsenceKind.MAINTENANCE).items():
+    for node, absence in list_absences(topology, AbsenceKind.MAINTENANCE).items():
         if node in infos and absence.is_active(reply.now_unix_ms):
             infos[node].maintenance_until_unix_ms = absence.until_ms or 0
             infos[node].maintenance_reason = absence.notice.reason
-    for node in absences(topology, AbsenceKind.FAILOVER).keys() & infos.keys():
+    for node in list_absences(topology, AbsenceKind.FAILOVER).keys() & infos.keys():
         infos[node].failed_over = True
 
 
@@ -343,9 +343,9 @@ def has_urgent_expiry(nodes: Iterable[pb.NodeInfo], authorities: Iterable[pb.Aut
 
 def _describe_expiry(ends_ms: int, now_ms: int) -> str:
     left = (ends_ms - now_ms) / 1000
-    return "has expired" if left <= 0 else f"expires in {time_left(left)}"
+    return "has expired" if left <= 0 else f"expires in {format_time_left(left)}"
 
 
 def _format_alarm(life: Life, now_ms: int) -> str:
-    alarm = alarm_of(life, now_ms)
+    alarm = get_expiry_alarm(life, now_ms)
     return "" if alarm is Alarm.NONE else alarm.name.lower()

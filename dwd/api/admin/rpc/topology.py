@@ -14,7 +14,7 @@ from dwd.cluster.survival.core.dead import AUTOPILOT, GRACE
 from dwd.cluster.survival.core.loss_analysis import Cost, LossAnalysis
 from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
 from dwd.cluster.survival.core.tree import LEVELS, build_domain_tree
-from dwd.meta.core.absences import AbsenceKind, absences
+from dwd.meta.core.absences import AbsenceKind, list_absences
 from dwd.meta.core.control.lookup import node_named, zone_named
 from dwd.meta.core.control.queries import GetBucket, GetTopology
 from dwd.net.rpc.guard import peer_of
@@ -83,7 +83,7 @@ class TopologyServicer(Servicer, topology_pb2_grpc.TopologyServicer):
             return pb.SetMaintenanceReply(nodes=names)
         await survival.maintenance.begin(rows, request.seconds, by=by, reason=request.reason)
         topology = await meta.read(GetTopology(), deadline=self._context.deadline())
-        first = absences(topology, AbsenceKind.MAINTENANCE).get(rows[0].node)
+        first = list_absences(topology, AbsenceKind.MAINTENANCE).get(rows[0].node)
         return pb.SetMaintenanceReply(nodes=names, until_unix_ms=(first.until_ms or 0) if first else 0)
 
     async def TellTraffic(self, request: pb.TellTrafficRequest, context: Context) -> pb.TellTrafficReply:

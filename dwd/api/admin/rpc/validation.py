@@ -12,7 +12,7 @@ from dwd.api.admin.version_wait import await_version
 from dwd.api.plugins.registry import REGISTERED
 from dwd.base.errors import InvalidArgument
 from dwd.base.validation.fields import Declared, get_declared_field, list_declared_fields
-from dwd.base.validation.media_types import check_allowed
+from dwd.base.validation.media_types import parse_type_pattern
 from dwd.base.validation.sniffing import HEAD_BYTES
 from dwd.meta.core.control.documents import RULES, RULES_VERSION
 from dwd.objects.core.content_rules import (
@@ -74,7 +74,7 @@ class ValidationServicer(validation_pb2_grpc.ValidationServicer):
         return pb.Verdict(accepted=True)
 
     async def GetBucketRules(self, request: pb.GetBucketRulesRequest, context: Context) -> pb.BucketRules:
-        return _describe_rules(await rules_of(self._context, request.bucket))
+        return _describe_rules(await read_content_rules(self._context, request.bucket))
 
     async def SetBucketRules(self, request: pb.SetBucketRulesRequest, context: Context) -> pb.BucketRules:
         message = request.rules
@@ -98,7 +98,7 @@ class ValidationServicer(validation_pb2_grpc.ValidationServicer):
         return pb.Verdict(accepted=True)
 
 
-async def rules_of(context: AdminContext, bucket: str) -> ContentRules:
+async def read_content_rules(context: AdminContext, bucket: str) -> ContentRules:
     """Reads a bucket's content rules. Raises NotFound objects.no_such_bucket."""
     return decode_rules(await context.objects.document(OPERATOR, bucket, RULES, deadline=context.deadline()))
 
@@ -108,12 +108,12 @@ async def change_rules(context: AdminContext, bucket: str, given: ContentRules, 
 
     Raises InvalidArgument for invalid rules, or NotFound objects.no_such_bucket.
     """
-    rules = replace(reset_rules(await rules_of(context, bucket), unset), **given.non_defaults())
+    rules = replace(reset_rules(await read_content_rules(context, bucket), unset), **given.non_defaults())
     if len(rules.types) > TYPES_MAX:
         raise InvalidArgument("objects.too_many_types", f"a bucket can allow at most {TYPES_MAX} types")
     if len(rules.schema.encode()) > SCHEMA_BYTES_MAX:
         raise InvalidArgument("objects.schema_too_large", f"a schema can be at most {SCHEMA_BYTES_MAX:,} bytes")
-    rules = replace(rules, types=tuple(map(check_allowed, rules.types)))
+    rules = replace(rules, types=tuple(map(parse_type_pattern, rules.types)))
     await run_in_steps(build_validator(rules))
     await await_version(context, RULES_VERSION)
     await context.objects.set_document(OPERATOR, bucket, RULES, encode_rules(rules), deadline=context.deadline())
@@ -127,7 +127,7 @@ async def try_rules(
 
     `head` is its first bytes, or all of it if it fits in DOCUMENT_BYTES_MAX.
     """
-    validator = await run_in_steps(build_validator(await rules_of(context, bucket)))
+    validator = await run_in_steps(build_validator(await read_content_rules(context, bucket)))
     validator.check_key_and_headers(key, headers)
     validator.check_size(size)
     validator.check_leading_bytes(headers, head[:HEAD_BYTES])

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import asdict
 
 from dwd.api.admin.context import PEER_SECONDS, AdminContext
-from dwd.api.admin.rpc.base import ask_nodes
+from dwd.api.admin.rpc.base import call_nodes
 from dwd.base.errors import DeadlineExceeded, DwError, InvalidArgument, OutcomeUnknown, Unavailable
 from dwd.base.ids import NodeId, hex_id
 from dwd.meta.core.control.lookup import node_named
@@ -39,7 +39,7 @@ async def list_workers(context: AdminContext, *, local: bool) -> pb.ListWorkersR
         return result
     request = pb.ListWorkersRequest(local=True)
     for reply in (
-        await ask_nodes(context, lambda to: admin_pb2_grpc.AdminStub(to).ListWorkers, request, result)
+        await call_nodes(context, lambda to: admin_pb2_grpc.AdminStub(to).ListWorkers, request, result)
     ).values():
         if reply is not result:
             result.MergeFrom(reply)

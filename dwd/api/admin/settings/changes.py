@@ -29,7 +29,7 @@ from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.settings import table
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingChangeRow, SettingEdit
-from dwd.meta.core.control.settings.compatible import commands_for
+from dwd.meta.core.control.settings.compatible import build_setting_commands
 from dwd.meta.records import retry_on_conflict
 from dwd.net.middleware.current import record_audit_change
 
@@ -193,7 +193,7 @@ async def _commit(context: AdminContext, plan: Plan, *, by: str, reason: str) ->
         return plan.version
     edits = tuple(SettingEdit(key=key, value=text) for key, text in proposal.edits.items())
     whole = ChangeSettings(edits=edits, by=by, reason=reason, expected=plan.version)
-    commands = (*commands_for(whole, meta.version(CONTROL_GROUP)), *_touch_released_tiers(proposal))
+    commands = (*build_setting_commands(whole, meta.version(CONTROL_GROUP)), *_touch_released_tiers(proposal))
     receipts = [await meta.control(command, deadline=context.deadline()) for command in commands]
     for key, text in proposal.edits.items():
         record_audit_change(key, proposal.before.setting(key), text)

@@ -97,7 +97,7 @@ async def _add_shards_and_goals(
     context: AdminContext, explanation: Explanation, shards: Collection[int], buckets: Sequence[BucketRow]
 ) -> Explanation:
     of_shards, of_goals = await asyncio.gather(
-        shard.overview(context, frozenset(shards)), _goal_reasons(context, buckets)
+        shard.list_shard_reasons(context, frozenset(shards)), _goal_reasons(context, buckets)
     )
     return replace(explanation, reasons=(*explanation.reasons, *of_shards, *of_goals))
 

@@ -17,7 +17,7 @@ from dwd.cluster.sharding.core.decisions import Action, DecisionRow
 from dwd.cluster.sharding.core.facts import ShardFacts
 from dwd.cluster.sharding.core.keys import Median, Spread, find_load_median, key_text
 from dwd.cluster.sharding.core.rules import Rules, rules_of
-from dwd.cluster.sharding.core.split_policy import describe
+from dwd.cluster.sharding.core.split_policy import describe_load_spread
 
 NAMED_MAX = 8
 """The most hot shards listed for a bucket or the cluster."""
@@ -35,7 +35,7 @@ async def explain(context: AdminContext, snapshot: ClusterSnapshot, found: Group
         last = None
         if snapshot.is_led(CONTROL_GROUP):
             with suppress(DwError):  # the rest of the answer is still worth having
-                last = next(iter(await context.shards.store.decisions(number, 1)), None)
+                last = next(iter(await context.shards.store.list_decisions(number, 1)), None)
         waiting = (explain_unsplit_shard(shard, rules, median, last),)
     result = group.explain(snapshot, found, waiting)
     keys = f"keys from {key_text(shard.start) or 'the first'} to {key_text(shard.end) or 'the last'}"
@@ -48,7 +48,9 @@ def explain_unsplit_shard(shard: ShardFacts, rules: Rules, median: Median, last:
     """Explains why a shard over its limit is not split. `last` is the latest sharding decision about the shard."""
     about, number = f"shard {shard.group}, which is over its limit,", shard.group
     if rules.size_pressure(shard).share < 1 and median.spread in {Spread.SINGLE_KEY, Spread.MOVING}:
-        return Reason(about=about, waits_for=f"less load: {describe(median)}", next=f"dwctl shard hot {number}")
+        return Reason(
+            about=about, waits_for=f"less load: {describe_load_spread(median)}", next=f"dwctl shard hot {number}"
+        )
     if rules.criteria is None:
         what = f"an operator, because the mode is {rules.mode}"
         return Reason(about=about, waits_for=what, next=f"dwctl shard split {number}")
@@ -71,12 +73,14 @@ def job_reasons(context: AdminContext, shards: Collection[int]) -> tuple[Reason,
     return tuple(job.reason_of(row) for row in view.live_jobs() if row.job in jobs)
 
 
-async def overview(context: AdminContext, shards: Collection[int]) -> tuple[Reason, ...]:
+async def list_shard_reasons(context: AdminContext, shards: Collection[int]) -> tuple[Reason, ...]:
     """Describes the splits, merges and moves of these shards, and the most overloaded shards that have no such job."""
     view = context.meta.view
     busy = jobs_by_shard(view)
     without_job = [
-        shard for shard in await context.shards.survey.shards() if shard.group in shards and shard.group not in busy
+        shard
+        for shard in await context.shards.survey.fetch_shards()
+        if shard.group in shards and shard.group not in busy
     ]
     return (*job_reasons(context, shards), *explain_hottest_shards(without_job, rules_of(view.topology())))
 

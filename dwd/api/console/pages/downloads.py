@@ -20,7 +20,7 @@ from dwd.runtime.files import Buffer
 _NOT_PLAIN = re.compile(r"[^\w. -]", re.ASCII)
 
 
-def attachment(key: str) -> dict[str, str]:
+def attachment_headers(key: str) -> dict[str, str]:
     """Returns the headers that make a browser save the response as a file, named after the key's last segment."""
     last = key.rstrip("/").rpartition("/")[2].strip(". ")
     name = "".join(char if char.isprintable() and char != "\\" else "_" for char in last) or "object"
@@ -41,5 +41,5 @@ async def download(key: str, replies: AsyncGenerator[Any, None]) -> Reply:
     _ = begin_download()
     stream = read_chunks()
     if (first := await anext(stream, None)) is None:
-        return Reply(headers=attachment(key))
-    return Reply(headers=attachment(key), ahead=[first], stream=stream, length=sizes[0])
+        return Reply(headers=attachment_headers(key))
+    return Reply(headers=attachment_headers(key), ahead=[first], stream=stream, length=sizes[0])

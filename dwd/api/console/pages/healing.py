@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dwd.api.console.page import Arguments, Done, Page, Part, Section, Values, View
 from dwd.api.console.pages.lists import ROWS
-from dwd.api.console.pages.trends import trend
+from dwd.api.console.pages.trends import build_trend_part
 from dwd.base.units import counted, natural_sort_key
 
 REPAIRS = 20
@@ -45,7 +45,7 @@ PAGES = (
         query=("span",),
         parts=(
             Part(name="standing", load=_load_status),
-            trend("dwd.blocks.heal.todo", by="urgency", combine="sum", unit="B"),
+            build_trend_part("dwd.blocks.heal.todo", by="urgency", combine="sum", unit="B"),
             Part(name="work", load=_load_work),
             Part(name="repairs", load=_load_repairs, seconds=10),
         ),

@@ -14,7 +14,7 @@ from dwd.api.console.history import SPANS, chosen_span, query_history
 from dwd.api.console.options import ROOT
 from dwd.api.console.page import Arguments, Done, Page, Part, Section, Values, View
 from dwd.base.errors import DwError
-from dwd.base.trends import SAMPLES_MIN, fall_per_second
+from dwd.base.trends import SAMPLES_MIN, decline_per_second
 from dwd.base.units import DAY_SECONDS, HOUR_SECONDS
 
 LISTED_MAX = 5
@@ -107,7 +107,7 @@ async def _load_capacity(view: View) -> Values:
     devices = [device for device in serving if device.total_bytes]
     total, free = sum(device.total_bytes for device in devices), sum(device.free_bytes for device in devices)
     fullest = min(devices, key=lambda device: device.free_bytes / device.total_bytes, default=None)
-    trends = [fall_per_second(values, HOUR_SECONDS) for values in past.series(0).values()]
+    trends = [decline_per_second(values, HOUR_SECONDS) for values in past.series(0).values()]
     falls = [fall for fall in trends if fall is not None]
     fall = sum(falls) if falls else None
     full_in = free / fall if fall is not None and fall > 0 and free / fall <= FORECAST_SECONDS_MAX else None

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dwd.api.console.page import Page, Part, Section, Values, View
 from dwd.api.console.pages.lists import ignore_not_found
-from dwd.api.console.pages.trends import trend
+from dwd.api.console.pages.trends import build_trend_part
 
 FAILOVERS = 10
 
@@ -38,7 +38,7 @@ PAGES = (
         parts=(
             Part(name="health", load=_load_health),
             Part(name="readiness", load=_load_readiness, seconds=60),
-            trend("dwd.geo.lag.age", by="region", combine="max", unit="s"),
+            build_trend_part("dwd.geo.lag.age", by="region", combine="max", unit="s"),
             Part(name="links", load=_links, seconds=15),
             Part(name="failovers", load=_load_failovers, seconds=30),
         ),

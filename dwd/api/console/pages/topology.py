@@ -34,7 +34,7 @@ class Domain:
     inside: list[Domain] = field(default_factory=list)
 
 
-def loss_of(cost: Any) -> Loss:
+def describe_loss(cost: Any) -> Loss:
     """Describes a LossCost, the impact of losing a failure domain.
 
     If both data and quorums would survive, it shows the smaller of two margins: spare fragments and spare Raft votes.
@@ -59,7 +59,7 @@ def build_domain_tree(domains: Iterable[Any]) -> list[Domain]:
     all_domains: list[Domain] = []
     path: list[Domain] = []
     for domain in domains:
-        all_domains.append(Domain(report=domain, loss=loss_of(domain.if_lost)))
+        all_domains.append(Domain(report=domain, loss=describe_loss(domain.if_lost)))
         del path[domain.depth :]
         if path:
             path[-1].inside.append(all_domains[-1])
@@ -82,7 +82,7 @@ async def _load_domains(view: View) -> Values:
             worst[level] = [domain for domain in live if domain.loss.rank == rank], len(live)
     return {
         "region": domains[0],
-        "now": loss_of(tree.now),
+        "now": describe_loss(tree.now),
         "worst": worst,
         "doubts": tree.doubts,
         "nodes": {node.name: node for node in status.nodes},

@@ -9,7 +9,7 @@ from dwd.api.console.page import Part, Values, View
 LINES_MAX = 6
 
 
-def trend(metric: str, *, by: str, combine: str, unit: Unit) -> Part:
+def build_trend_part(metric: str, *, by: str, combine: str, unit: Unit) -> Part:
     """Returns a page part named `trend` that graphs a metric. Each point is the maximum of its step.
 
     The page must declare the `span` query parameter.

@@ -83,7 +83,7 @@ async def map_in_windows(
         yield [task.result() for task in tasks]
 
 
-def failure(exchange: Exchange, key: str, error: DwError) -> Failure:
+def build_failure(exchange: Exchange, key: str, error: DwError) -> Failure:
     problem = problem_of(error, exchange.request_id, for_operator=exchange.bearer.is_operator)
     return Failure(key=key, problem=Problem(**problem))
 
@@ -110,7 +110,7 @@ async def handle_get(exchange: Exchange) -> Reply:
     """Answers with a line for each blob, in the order of the keys."""
     bucket = exchange.head.bucket
     exchange.require_bucket_scope(Need.READ, bucket)
-    keys = (await exchange.document(Keys, BODY_BYTES_MAX)).keys
+    keys = (await exchange.read_document(Keys, BODY_BYTES_MAX)).keys
     # Read permission is checked separately for each key.
     await exchange.objects.bucket(exchange.caller, bucket, action=None, deadline=exchange.deadline())
     lines = _stream_lines(exchange, bucket, keys)
@@ -141,7 +141,7 @@ async def handle_delete(exchange: Exchange) -> Reply:
     """Deletes up to a thousand blobs. Each succeeds or fails by itself."""
     bucket, idempotency_key = exchange.head.bucket, exchange.idempotency_key()
     exchange.require_bucket_scope(Need.WRITE, bucket)
-    keys = (await exchange.document(Keys, BODY_BYTES_MAX)).keys
+    keys = (await exchange.read_document(Keys, BODY_BYTES_MAX)).keys
     # Delete permission is checked separately for each key.
     await exchange.objects.bucket(exchange.caller, bucket, action=None, deadline=exchange.deadline())
 
@@ -154,7 +154,7 @@ async def handle_delete(exchange: Exchange) -> Reply:
                     exchange.caller, bucket, key, idempotency_key=idempotency_key, deadline=exchange.deadline()
                 )
         except DwError as error:
-            return failure(exchange, key, error)
+            return build_failure(exchange, key, error)
         return key
 
     outcomes = [result async for window in map_in_windows(keys, DELETES_AT_ONCE, delete) for result in window]
@@ -197,7 +197,7 @@ async def _read_blob(exchange: Exchange, bucket: str, key: str) -> WholeBlob | F
             )
         content = b"".join([bytes(chunk) async for chunk in reader.chunks()])
     except DwError as error:
-        return failure(exchange, key, error)
+        return build_failure(exchange, key, error)
     headers = reader.info.headers
     return WholeBlob(
         key=key,

@@ -9,7 +9,7 @@ from dwd.api.rest.exchange import Exchange
 from dwd.api.s3.core.conditions import ReadResult, read_conditions
 from dwd.api.s3.core.ranges import parse_range
 from dwd.api.s3.exchange import Reply
-from dwd.api.s3.object_read import Selection, apply_if_range, content_reply, not_modified, open_object
+from dwd.api.s3.object_read import Selection, apply_if_range, build_content_reply, not_modified_reply, open_object
 from dwd.objects.access.token_scopes import Need, roles_for
 
 HEADERS = {
@@ -86,10 +86,10 @@ async def handle(exchange: Exchange) -> Reply:
     if isinstance(reader, Reply):
         return reader
     headers, span = blob_headers(reader.info), reader.range
-    if selection.whole:
-        return await content_reply(reader, 200, headers)
+    if selection.is_whole_object:
+        return await build_content_reply(reader, 200, headers)
     headers["Content-Range"] = f"bytes {span.start}-{span.end - 1}/{reader.info.size}"
-    return await content_reply(reader, 206, headers)
+    return await build_content_reply(reader, 206, headers)
 
 
 async def handle_head(exchange: Exchange) -> Reply:
@@ -100,5 +100,5 @@ async def handle_head(exchange: Exchange) -> Reply:
         exchange.caller, head.bucket, head.key, version=head.query.get("version", ""), deadline=exchange.deadline()
     )
     if read_conditions(head.headers).evaluate(info) is ReadResult.NOT_MODIFIED:
-        return not_modified(info)
+        return not_modified_reply(info)
     return Reply(headers=blob_headers(info), length=info.size)

@@ -29,7 +29,7 @@ _SIMPLE: dict[int, Schema] = {
 }
 
 
-def schemas(requests: Iterable[Descriptor], answers: Iterable[Descriptor]) -> dict[str, Schema]:
+def build_message_schemas(requests: Iterable[Descriptor], answers: Iterable[Descriptor]) -> dict[str, Schema]:
     """Returns the schemas of the messages and their nested messages, by name.
 
     A message used in both requests and responses gets the request schema.
@@ -42,7 +42,7 @@ def schemas(requests: Iterable[Descriptor], answers: Iterable[Descriptor]) -> di
     }
 
 
-def reference(message: Descriptor) -> Schema:
+def schema_reference(message: Descriptor) -> Schema:
     return {"$ref": REFERENCE + message.name}
 
 
@@ -57,7 +57,7 @@ def field_schema(field: FieldDescriptor) -> Schema:
     return {"type": "array", "items": value} if field.is_repeated else value
 
 
-def comment(name: str) -> str:
+def format_proto_comment(name: str) -> str:
     """Returns the comment of a file, service, method, message or field, formatted as a sentence."""
     text = COMMENTS.get(name, "")
     return text[:1].upper() + text[1:] + ("" if not text or text.endswith((".", "!", "?")) else ".")
@@ -66,19 +66,19 @@ def comment(name: str) -> str:
 def _build_message_schema(message: Descriptor, *, asked: bool) -> Schema:
     properties: dict[str, Schema] = {}
     for field in message.fields:
-        schema, text = field_schema(field), comment(field.full_name)
+        schema, text = field_schema(field), format_proto_comment(field.full_name)
         if asked or (field.has_presence and not field.is_repeated):
             schema = {"anyOf": [schema, {"type": "null"}]}
         properties[field.name] = {**schema, "description": text} if text else schema
     message_schema: dict[str, object] = {"type": "object", "properties": properties}
-    if comment(message.full_name):
-        message_schema["description"] = comment(message.full_name)
+    if format_proto_comment(message.full_name):
+        message_schema["description"] = format_proto_comment(message.full_name)
     return {**message_schema, **({"additionalProperties": False} if asked else {"required": list(properties)})}
 
 
 def _build_value_schema(field: FieldDescriptor) -> Schema:
     if field.message_type is not None:
-        return reference(field.message_type)
+        return schema_reference(field.message_type)
     if field.enum_type is not None:
         return {**TEXT, "enum": [value.name for value in field.enum_type.values]}
     if field.type in _BOUNDS:

@@ -29,7 +29,7 @@ from dwd.api.rest.core.problems import encode, problem_of
 from dwd.api.rest.core.routing import Template
 from dwd.api.rest.exchange import Endpoint, Exchange, Handler
 from dwd.api.rest.rpc.examples import EXAMPLES
-from dwd.api.rest.rpc.schemas import comment, field_schema, reference, schemas
+from dwd.api.rest.rpc.schemas import build_message_schemas, field_schema, format_proto_comment, schema_reference
 from dwd.api.s3.exchange import Reply
 from dwd.base.documents import as_document, field_value
 from dwd.base.errors import DwError, InvalidArgument
@@ -58,7 +58,7 @@ def admin_endpoints(invoker: AdminInvoker) -> tuple[Endpoint, ...]:
         if _get_http_rule(method).WhichOneof("pattern") is not None
     ]
     # Built together, so that a message used in any request has the request schema for every method.
-    shared = schemas(
+    shared = build_message_schemas(
         [method.input_type for method in offered if _get_http_rule(method).body],
         [method.output_type for method in offered],
     )
@@ -76,7 +76,7 @@ def admin_endpoints(invoker: AdminInvoker) -> tuple[Endpoint, ...]:
 def admin_tags() -> dict[str, str]:
     """Returns the description of each OpenAPI tag. There is one tag per service."""
     services = map(service_descriptor, sorted(SERVICES))
-    return {service.name.lower(): comment(service.file.name) for service in services}
+    return {service.name.lower(): format_proto_comment(service.file.name) for service in services}
 
 
 def encode_json_message(message: Message) -> Work[bytes]:
@@ -156,11 +156,11 @@ def _build_operation(method: MethodDescriptor, shared: Mapping[str, Schema]) -> 
     placed = [(Location.PATH, name, request.fields_by_name[name]) for name in template.variables]
     if not rule.body:
         placed += [(Location.QUERY, name, field) for name, field in _flatten_fields(rest)]
-    document = Content(schema=reference(answer))
+    document = Content(schema=schema_reference(answer))
     streamed = Content(media_type=JSON_LINES, schema=TEXT)
-    body = Content(schema=reference(request), example=EXAMPLES.get(method.name), required=False)
+    body = Content(schema=schema_reference(request), example=EXAMPLES.get(method.name), required=False)
     words = " ".join(_WORDS.findall(method.name)).lower()
-    text = comment(method.full_name)
+    text = format_proto_comment(method.full_name)
     if method.server_streaming:
         text += (
             f' Each line is `{{"result": {answer.name}}}`.'
@@ -179,7 +179,7 @@ def _build_operation(method: MethodDescriptor, shared: Mapping[str, Schema]) -> 
                 name=name,
                 place=place,
                 schema=field_schema(field),
-                description=comment(field.full_name),
+                description=format_proto_comment(field.full_name),
                 required=place is Location.PATH,
             )
             for place, name, field in placed
@@ -207,7 +207,7 @@ def _make_handler(method: MethodDescriptor, invoker: AdminInvoker) -> Handler:
         try:
             exchange.refuse_idempotency_key()
             if _get_http_rule(method).body:
-                read_body(request, await exchange.json_object(BODY_BYTES_MAX))
+                read_body(request, await exchange.read_json_object(BODY_BYTES_MAX))
             else:
                 read_query(request, exchange.head.pairs)
             read_path(request, exchange.variables)

@@ -181,7 +181,7 @@ def read_target(data: bytes) -> Work[LogTarget | None]:
     return LogTarget(bucket=bucket, prefix=prefix, partitioned=bool(partitions))
 
 
-def target_document(target: LogTarget | None) -> bytes:
+def render_logging_status(target: LogTarget | None) -> bytes:
     if target is None:
         return document("BucketLoggingStatus")
     content = element("TargetBucket", target.bucket) + element("TargetPrefix", target.prefix)

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from dwd.api.s3.core.documents import owner as owner_element
+from dwd.api.s3.core.documents import render_owner as owner_element
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import KIB
 from dwd.base.work import Work

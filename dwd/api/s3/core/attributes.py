@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from dwd.api.s3.core.documents import checksum_elements
-from dwd.api.s3.core.parameters import page_limit, whole_number
+from dwd.api.s3.core.parameters import parse_int_parameter, parse_page_limit
 from dwd.api.s3.core.storage_classes import class_element
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
@@ -35,8 +35,8 @@ def read_attributes_query(headers: Mapping[str, str]) -> AttributesQuery:
     parameters = {name.removeprefix("x-amz-"): value for name, value in headers.items()}
     return AttributesQuery(
         wanted=wanted,
-        after=whole_number(parameters, "part-number-marker", default=0),
-        limit=max(page_limit(parameters, "max-parts"), 1),
+        after=parse_int_parameter(parameters, "part-number-marker", default=0),
+        limit=max(parse_page_limit(parameters, "max-parts"), 1),
     )
 
 

@@ -70,7 +70,7 @@ def read_batch(data: bytes) -> Work[Batch]:
     return Batch(items=tuple(items), quiet=text_of(tree, "Quiet") == "true")
 
 
-def batch_document(outcomes: Iterable[Outcome], *, quiet: bool) -> Work[bytes]:
+def render_delete_result(outcomes: Iterable[Outcome], *, quiet: bool) -> Work[bytes]:
     """Renders a DeleteResult in request order."""
     content = yield from collect_rows(_render_outcome(outcome) for outcome in outcomes if outcome.code or not quiet)
     return document("DeleteResult", *content)

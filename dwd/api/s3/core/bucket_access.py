@@ -34,7 +34,7 @@ def read_ownership(data: bytes) -> Work[Ownership]:
         ) from None
 
 
-def ownership_of_headers(headers: Mapping[str, str]) -> Ownership | None:
+def read_ownership_header(headers: Mapping[str, str]) -> Ownership | None:
     """Parses CreateBucket's ownership header. Raises InvalidArgument s3.invalid_argument."""
     value = headers.get(_OWNERSHIP)
     try:

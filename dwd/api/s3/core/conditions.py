@@ -120,7 +120,7 @@ def parse_etags(text: str) -> tuple[str, ...]:
     return tags
 
 
-def date_ms(text: str | None) -> int | None:
+def parse_http_date_ms(text: str | None) -> int | None:
     """Parses an HTTP date into Unix milliseconds. Returns None if it is missing or invalid."""
     seconds = _parse_date(text)
     return None if seconds is None else seconds * 1_000

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from dwd.api.s3.core.conditions import date_ms, parse_etags
-from dwd.api.s3.core.encryption import customer_key
+from dwd.api.s3.core.conditions import parse_etags, parse_http_date_ms
+from dwd.api.s3.core.encryption import parse_customer_key
 from dwd.base.errors import InvalidArgument
 from dwd.objects.core.names import BUCKET_NAME, KEY
 from dwd.objects.s3protocol.encoding import decode
@@ -40,9 +40,9 @@ def read_copy_source(headers: Mapping[str, str], *, secure: bool) -> CopySource:
             if_match=parse_etags(headers.get("x-amz-copy-source-if-match", "")),
             if_none_match=parse_etags(headers.get("x-amz-copy-source-if-none-match", "")),
         ),
-        modified_since_unix_ms=date_ms(headers.get("x-amz-copy-source-if-modified-since")),
-        unmodified_since_unix_ms=date_ms(headers.get("x-amz-copy-source-if-unmodified-since")),
-        customer_key=customer_key(headers, secure=secure, source=True),
+        modified_since_unix_ms=parse_http_date_ms(headers.get("x-amz-copy-source-if-modified-since")),
+        unmodified_since_unix_ms=parse_http_date_ms(headers.get("x-amz-copy-source-if-unmodified-since")),
+        customer_key=parse_customer_key(headers, secure=secure, source=True),
         version=version,
     )
 

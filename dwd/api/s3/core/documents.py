@@ -19,7 +19,7 @@ TOKEN_BYTES_MAX = 4_096
 _CURSOR_FORM = "1"
 
 
-def owner(user: str, name: str = "Owner") -> str:
+def render_owner(user: str, name: str = "Owner") -> str:
     return f"<{name}>{element('ID', user)}{element('DisplayName', user)}</{name}>"
 
 
@@ -44,7 +44,7 @@ def checksum_tag(kind: ChecksumKind) -> str:
 _TAGS = {kind: "Checksum" + header.removeprefix("x-amz-checksum-").upper() for kind, header in HEADER_OF.items()}
 
 
-def copy_result(name: str, etag: str, modified_unix_ms: int, checksum: Checksum | None) -> bytes:
+def render_copy_result(name: str, etag: str, modified_unix_ms: int, checksum: Checksum | None) -> bytes:
     """Renders a CopyObjectResult or CopyPartResult, as `name` selects."""
     return document(
         name,

@@ -45,14 +45,14 @@ _NAMES = {mode: name for name, mode in _ALGORITHMS.items()}
 _CUSTOMER = {side: [f"{side}-customer-{name}" for name in ("algorithm", "key", "key-md5")] for side in (_SSE, _SOURCE)}
 
 
-def wanted_encryption(headers: Mapping[str, str], *, secure: bool) -> Encryption | None:
+def parse_encryption_headers(headers: Mapping[str, str], *, secure: bool) -> Encryption | None:
     """Parses the encryption requested for a new object. None means the bucket's default.
 
     Raises InvalidArgument s3.invalid_argument, s3.invalid_encryption_algorithm, s3.invalid_request.
     """
     if OFFERED.isdisjoint(headers):
         return None
-    customer, algorithm = customer_key(headers, secure=secure), headers.get(_SSE)
+    customer, algorithm = parse_customer_key(headers, secure=secure), headers.get(_SSE)
     if customer:
         if algorithm is not None:
             raise _argument_error(
@@ -66,7 +66,7 @@ def wanted_encryption(headers: Mapping[str, str], *, secure: bool) -> Encryption
     return _parse_encryption(algorithm, headers.get(_KMS_KEY, ""))
 
 
-def wanted_kms_options(headers: Mapping[str, str]) -> KmsOptions | None:
+def parse_kms_options(headers: Mapping[str, str]) -> KmsOptions | None:
     """Parses the SSE-KMS encryption context and bucket key headers. Returns None if both are absent.
 
     Raises InvalidArgument s3.invalid_argument.
@@ -85,7 +85,7 @@ def wanted_kms_options(headers: Mapping[str, str]) -> KmsOptions | None:
     return KmsOptions(context=context, bucket_key=None if flag is None else _parse_flag(_BUCKET_KEY, flag))
 
 
-def customer_key(headers: Mapping[str, str], *, secure: bool, source: bool = False) -> bytes:
+def parse_customer_key(headers: Mapping[str, str], *, secure: bool, source: bool = False) -> bytes:
     """Returns the SSE-C key, or b"" if there is none. `source` selects the copy source's key.
 
     Raises InvalidArgument.

@@ -46,7 +46,7 @@ class Form:
         return self.fields.get("key", "")
 
 
-def boundary_of(content_type: str) -> bytes:
+def parse_boundary(content_type: str) -> bytes:
     """Extracts the multipart boundary. Raises InvalidArgument s3.invalid_request if there is no valid one."""
     header = Message()
     header["content-type"] = content_type if content_type.isascii() else ""
@@ -90,7 +90,7 @@ class FormReader:
                 return b""
         return self._pop_file_content()
 
-    def missing_file(self) -> InvalidArgument:
+    def missing_file_error(self) -> InvalidArgument:
         """Returns the error for a body that has ended before its file began."""
         if self._in_preamble and self._bytes_read:
             return _malformed_error()

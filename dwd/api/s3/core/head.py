@@ -66,7 +66,7 @@ def parse_head(method: str, target: str, headers: Mapping[str, str], domains: tu
     )
 
 
-def website_head(method: str, target: str, headers: Mapping[str, str], domain: str) -> RequestHead | None:
+def parse_website_head(method: str, target: str, headers: Mapping[str, str], domain: str) -> RequestHead | None:
     """Parses a website request, or returns None for other hosts. Query parameters and credentials are ignored."""
     if not domain or not bucket_of_host(headers.get("host", ""), (domain,)):
         return None

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
-from dwd.api.s3.core.documents import checksum_tag, decode_token, encode_token, etag_element, owner
-from dwd.api.s3.core.parameters import bucket_limit, page_limit, wants_url_encoding
-from dwd.api.s3.core.storage_classes import class_element, restore_element
+from dwd.api.s3.core.documents import checksum_tag, decode_token, encode_token, etag_element, render_owner
+from dwd.api.s3.core.parameters import parse_max_buckets, parse_page_limit, wants_url_encoding
+from dwd.api.s3.core.storage_classes import class_element, render_restore_status
 from dwd.base.frozen import frozen
 from dwd.base.work import Work
 from dwd.objects.s3protocol.dates import iso_date
@@ -57,7 +57,7 @@ def read_list_query(bucket: str, query: Mapping[str, str], *, version: int) -> L
             prefix=query.get("prefix", ""),
             delimiter=query.get("delimiter", ""),
             after=after,
-            limit=page_limit(query, "max-keys"),
+            limit=parse_page_limit(query, "max-keys"),
         ),
         version=version,
         url_encoded=wants_url_encoding(query),
@@ -68,7 +68,7 @@ def read_list_query(bucket: str, query: Mapping[str, str], *, version: int) -> L
     )
 
 
-def list_document(
+def render_object_listing(
     query: ListQuery,
     page: ListPage,
     user: str,
@@ -97,7 +97,7 @@ def list_document(
         if query.version == 1
         else _render_paging_v2(query, page, escape_name)
     )
-    owner_xml = owner(user) if query.with_owner else ""
+    owner_xml = render_owner(user) if query.with_owner else ""
     content += yield from collect_rows(
         _render_object(
             info,
@@ -127,7 +127,7 @@ def read_buckets_query(query: Mapping[str, str], region: str) -> BucketsQuery:
     return BucketsQuery(
         prefix=query.get("prefix", ""),
         after=decode_token(token) if token else "",
-        limit=bucket_limit(query),
+        limit=parse_max_buckets(query),
         region=region if filters else "",
         elsewhere=query.get("bucket-region", region) not in {"", region},
     )
@@ -145,7 +145,7 @@ def buckets_document(query: BucketsQuery, buckets: Sequence[BucketInfo], user: s
         f"<Bucket>{element('Name', one.name)}{element('CreationDate', iso_date(one.created_unix_ms))}{region}</Bucket>"
         for one in page
     )
-    content = [owner(user), f"<Buckets>{''.join(entries)}</Buckets>"]
+    content = [render_owner(user), f"<Buckets>{''.join(entries)}</Buckets>"]
     if len(page) < len(matches) and page:
         content.append(element("ContinuationToken", encode_token(page[-1].name)))
     if query.prefix:
@@ -182,7 +182,7 @@ def _render_object(info: ObjectInfo, text: Callable[[str], str], extra_xml: str,
     return (
         f"<Contents><Key>{text(info.key)}</Key><LastModified>{iso_date(info.modified_unix_ms)}</LastModified>"
         f"{etag_element(info.etag)}{algorithm}<Size>{info.size}</Size>{extra_xml}"
-        f"{class_element(info.headers.storage_class)}{restore_element(info.headers) if restores else ''}</Contents>"
+        f"{class_element(info.headers.storage_class)}{render_restore_status(info.headers) if restores else ''}</Contents>"
     )
 
 

@@ -11,10 +11,10 @@ from collections.abc import Mapping
 
 from dwd.api.s3.core.encryption import OFFERED as ENCRYPTION
 from dwd.api.s3.core.object_lock import lock_headers
-from dwd.api.s3.core.storage_classes import class_headers
+from dwd.api.s3.core.storage_classes import storage_class_headers
 from dwd.base.errors import InvalidArgument
 from dwd.base.validation.fields import Refusal, TextField, declare
-from dwd.base.validation.rules import ONE_LINE, UTF8, length
+from dwd.base.validation.rules import ONE_LINE, UTF8, length_rule
 from dwd.objects.core.headers import DEFAULT
 from dwd.objects.s3protocol.dates import http_date
 from dwd.objects.values import ObjectHeaders, ObjectInfo
@@ -28,7 +28,7 @@ _VALUE = declare(
         about=(
             "Headers that are stored and returned with an object, such as x-amz-meta-*, content-type and cache-control."
         ),
-        rules=(length(0, SYSTEM_HEADER_BYTES_MAX), UTF8, ONE_LINE),
+        rules=(length_rule(0, SYSTEM_HEADER_BYTES_MAX), UTF8, ONE_LINE),
         refusal=Refusal(code="s3.invalid_argument"),
     )
 )
@@ -127,7 +127,7 @@ def entity_headers(info: ObjectInfo) -> dict[str, str]:
         headers[_USER_PREFIX + name] = value
     if stored.tags:
         headers["x-amz-tagging-count"] = str(len(stored.tags))
-    headers |= class_headers(stored)
+    headers |= storage_class_headers(stored)
     headers |= lock_headers(info.lock)
     return headers
 

@@ -61,29 +61,29 @@ _ENCODING_TYPE = declare(
 )
 
 
-def page_limit(query: Mapping[str, str], name: str) -> int:
+def parse_page_limit(query: Mapping[str, str], name: str) -> int:
     """Parses a page size such as max-keys. LIST_PAGE_MAX is both the cap and the default."""
-    return min(whole_number(query, name, default=LIST_PAGE_MAX), LIST_PAGE_MAX)
+    return min(parse_int_parameter(query, name, default=LIST_PAGE_MAX), LIST_PAGE_MAX)
 
 
-def whole_number(query: Mapping[str, str], name: str, *, default: int) -> int:
+def parse_int_parameter(query: Mapping[str, str], name: str, *, default: int) -> int:
     """Parses an optional integer parameter. Raises InvalidArgument s3.invalid_argument."""
     text = query.get(name, "")
     return _COUNTERS[name].read(text) if text else default
 
 
-def bucket_limit(query: Mapping[str, str]) -> int:
+def parse_max_buckets(query: Mapping[str, str]) -> int:
     """Parses max-buckets. Raises InvalidArgument s3.invalid_argument."""
     text = query.get("max-buckets", "")
     return _MAX_BUCKETS.read(text) if text else BUCKETS_MAX
 
 
-def part_number(text: str) -> int:
+def parse_part_number(text: str) -> int:
     """Parses a part number. Raises InvalidArgument s3.invalid_argument unless it is 1 to 10,000."""
     return _PART_NUMBER.read(text)
 
 
-def object_size(headers: Mapping[str, str]) -> int | None:
+def parse_object_size(headers: Mapping[str, str]) -> int | None:
     """Parses a multipart upload's declared size, if any. Raises InvalidArgument s3.invalid_argument."""
     text = headers.get("x-amz-mp-object-size")
     return None if text is None else _OBJECT_SIZE.read(text)

@@ -61,14 +61,14 @@ def plan_payload(headers: Mapping[str, str], payload: str, *, own_checksum: bool
         if payload != UNSIGNED_PAYLOAD:
             sha256 = _parse_sha256(payload)
     if length is not None and length > PUT_BYTES_MAX:
-        raise too_large(length)
+        raise entity_too_large_error(length)
     declared = read_digests(headers, own_checksum=own_checksum)
     if declared.trailer and not trailers:
         raise InvalidArgument("s3.invalid_request", "x-amz-trailer was specified, but the payload has no trailers.")
     return PayloadPlan(framing=framing, length=length, sha256=sha256, declared=declared, trailers=trailers)
 
 
-def too_large(size: int) -> InvalidArgument:
+def entity_too_large_error(size: int) -> InvalidArgument:
     return InvalidArgument(
         "s3.entity_too_large",
         "Your proposed upload exceeds the maximum allowed size",

@@ -31,7 +31,7 @@ def with_query_headers(head: RequestHead) -> RequestHead:
     Raises InvalidArgument s3.invalid_argument. Raises Unauthenticated s3.access_denied if a header contradicts the
     parameter of the same name.
     """
-    hoisted = query_headers(head)
+    hoisted = parse_query_headers(head)
     if not hoisted:
         return head
     for name, value in hoisted.items():
@@ -42,7 +42,7 @@ def with_query_headers(head: RequestHead) -> RequestHead:
     return replace(head, headers={**hoisted, **head.headers}, sent_headers=head.headers)
 
 
-def query_headers(head: RequestHead) -> dict[str, str]:
+def parse_query_headers(head: RequestHead) -> dict[str, str]:
     """Returns the x-amz-* query parameters as headers. Raises InvalidArgument if any is not a valid HTTP header."""
     pairs = [pair for pair in head.pairs if pair[0] not in _SIGNATURE and pair[0][:6].lower() == "x-amz-"]
     headers: dict[str, str] = {}

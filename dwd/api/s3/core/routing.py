@@ -278,7 +278,7 @@ def sub_resource(head: RequestHead) -> str:
                 "s3.invalid_argument", "Version id cannot be the empty string", argument_name="versionId"
             )
     if not resource and head.method in {"PUT", "DELETE"}:
-        return misspelt_subresource(head)
+        return find_misspelled_subresource(head)
     return resource
 
 
@@ -293,7 +293,7 @@ def _generate_variants(word: str) -> set[str]:
 _VARIANTS = frozenset(variant for word in _WITHOUT_VALUE for variant in _generate_variants(word))
 
 
-def misspelt_subresource(head: RequestHead) -> str:
+def find_misspelled_subresource(head: RequestHead) -> str:
     """Returns the first parameter of a PUT or DELETE that looks like a misspelled sub-resource, or "".
 
     This keeps `DELETE /b/k?taging` from deleting the object. For a bucket, any word without a value counts, because AWS

@@ -15,7 +15,7 @@ import hmac
 from collections.abc import Mapping
 
 from dwd.api.s3.core.head import RequestHead
-from dwd.api.s3.core.query_headers import PAYLOAD_HASH, query_headers
+from dwd.api.s3.core.query_headers import PAYLOAD_HASH, parse_query_headers
 from dwd.base.errors import InvalidArgument, Unauthenticated
 from dwd.base.frozen import fast_dataclass
 from dwd.base.numbers import parse_number
@@ -97,7 +97,7 @@ def read_claim(head: RequestHead, *, now_seconds: int, region: str | None, sts_p
 
 def verify(head: RequestHead, claim: Claim, key: bytes) -> None:
     """Raises Unauthenticated s3.signature_does_not_match unless `key` made the claim's signature."""
-    tail = canonical_tail(head, claim)
+    tail = build_canonical_tail(head, claim)
     path = encode(decode(head.raw_path), keep="/") if "%" in head.raw_path else encode(head.raw_path, keep="/")
     if _signature_matches(head.method, path, tail, claim, key):
         return
@@ -111,7 +111,7 @@ def verify(head: RequestHead, claim: Claim, key: bytes) -> None:
     )
 
 
-def canonical_tail(head: RequestHead, claim: Claim) -> str:
+def build_canonical_tail(head: RequestHead, claim: Claim) -> str:
     """Builds the canonical request after method and path: query, headers, signed headers, payload."""
     headers = head.headers
     lines = []
@@ -245,7 +245,7 @@ def _check_signed_headers(claim: Claim, head: RequestHead) -> None:
     for name in head.sent_headers or head.headers:
         if name in signed or not name.startswith("x-amz-"):
             continue
-        covered = covered or {PAYLOAD_HASH: claim.payload, **query_headers(head)}
+        covered = covered or {PAYLOAD_HASH: claim.payload, **parse_query_headers(head)}
         if covered.get(name) != head.headers[name]:
             raise Unauthenticated(
                 "s3.access_denied",

@@ -32,7 +32,7 @@ def parse_storage_class(headers: Mapping[str, str]) -> str:
     return "" if check_class(name) == STANDARD else name
 
 
-def class_headers(given: ObjectHeaders) -> dict[str, str]:
+def storage_class_headers(given: ObjectHeaders) -> dict[str, str]:
     """Returns an object's storage class and restore headers. As on AWS, STANDARD has none."""
     if not given.storage_class:
         return {}
@@ -56,7 +56,7 @@ def wants_restore_status(headers: Mapping[str, str]) -> bool:
     return bool(attribute)
 
 
-def restore_element(given: ObjectHeaders) -> str:
+def render_restore_status(given: ObjectHeaders) -> str:
     """Renders a listing's RestoreStatus element, the equivalent of x-amz-restore."""
     if given.storage_class not in ARCHIVES:
         return ""

@@ -25,10 +25,10 @@ def read_tags(data: bytes, tags_max: int) -> Work[dict[str, str]]:
     sets = children(tree, "TagSet")
     if len(sets) != 1:
         raise malformed_xml("exactly one TagSet is required")
-    return tags_of(sets[0], tags_max)
+    return parse_tag_elements(sets[0], tags_max)
 
 
-def tags_of(parent: Element, tags_max: int) -> dict[str, str]:
+def parse_tag_elements(parent: Element, tags_max: int) -> dict[str, str]:
     """Reads the Tag elements under `parent`. Raises as `read_tags` does."""
     pairs = []
     for tag in children(parent, "Tag"):
@@ -39,7 +39,7 @@ def tags_of(parent: Element, tags_max: int) -> dict[str, str]:
     return validate_tags(pairs, tags_max)
 
 
-def header_tags(headers: Mapping[str, str]) -> dict[str, str]:
+def parse_tagging_header(headers: Mapping[str, str]) -> dict[str, str]:
     """Parses x-amz-tagging. Raises InvalidArgument s3.invalid_tag."""
     text = headers.get("x-amz-tagging", "")
     if not text:

@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from dwd.api.s3.core.digest_headers import parse_kind
-from dwd.api.s3.core.documents import checksum_elements, checksum_tag, etag_element, owner
+from dwd.api.s3.core.documents import checksum_elements, checksum_tag, etag_element, render_owner
 from dwd.api.s3.core.listing import choose_name_escaper, render_common_prefixes
-from dwd.api.s3.core.parameters import PART_NUMBER_MAX, page_limit, part_number, wants_url_encoding
+from dwd.api.s3.core.parameters import PART_NUMBER_MAX, parse_page_limit, parse_part_number, wants_url_encoding
 from dwd.api.s3.core.storage_classes import class_element
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
@@ -57,10 +57,10 @@ def _parse_part(part: Element) -> CompletedPart:
                     "s3.invalid_request", "Each Part must have one checksum that uses the upload's algorithm."
                 )
             checksum = Checksum(kind=_KIND_OF_TAG[tag], value=value)
-    return CompletedPart(number=part_number(number), etag=etag.strip().strip('"'), checksum=checksum)
+    return CompletedPart(number=parse_part_number(number), etag=etag.strip().strip('"'), checksum=checksum)
 
 
-def upload_checksum(headers: Mapping[str, str]) -> tuple[ChecksumKind | None, bool]:
+def parse_upload_checksum(headers: Mapping[str, str]) -> tuple[ChecksumKind | None, bool]:
     """Returns CreateMultipartUpload's checksum algorithm and whether it is composite.
 
     Raises InvalidArgument s3.invalid_request.
@@ -92,7 +92,7 @@ def claims_composite(headers: Mapping[str, str]) -> bool | None:
     return checksum_type == "COMPOSITE" if checksum_type else None
 
 
-def completion_checksum(headers: Mapping[str, str]) -> Checksum | None:
+def parse_completion_checksum(headers: Mapping[str, str]) -> Checksum | None:
     """Parses the object checksum that CompleteMultipartUpload declares.
 
     Raises InvalidArgument s3.bad_digest, s3.invalid_request.
@@ -126,8 +126,8 @@ def parts_document(page: PartPage, *, after: int, limit: int) -> Work[bytes]:
         element("Bucket", upload.bucket),
         element("Key", upload.key),
         element("UploadId", upload.upload_id),
-        owner(upload.initiator, "Initiator"),
-        owner(upload.owner),
+        render_owner(upload.initiator, "Initiator"),
+        render_owner(upload.owner),
         class_element(upload.storage_class),
         element("PartNumberMarker", after),
         element("NextPartNumberMarker", parts[-1].number if parts else after),
@@ -164,7 +164,7 @@ def read_uploads_query(query: Mapping[str, str]) -> UploadsQuery:
         key_marker=key_marker,
         # Without a key it means nothing; AWS ignores it.
         upload_marker=query.get("upload-id-marker", "") if key_marker else "",
-        limit=page_limit(query, "max-uploads"),
+        limit=parse_page_limit(query, "max-uploads"),
         url_encoded=wants_url_encoding(query),
     )
 
@@ -186,7 +186,7 @@ def uploads_document(bucket: str, query: UploadsQuery, page: UploadPage) -> Work
         content += _render_next_markers(page, escape_name)
     content += yield from collect_rows(
         f"<Upload><Key>{escape_name(upload.key)}</Key><UploadId>{escape(upload.upload_id)}</UploadId>"
-        f"{owner(upload.initiator, 'Initiator')}{owner(upload.owner)}{class_element(upload.storage_class)}"
+        f"{render_owner(upload.initiator, 'Initiator')}{render_owner(upload.owner)}{class_element(upload.storage_class)}"
         f"<Initiated>{iso_date(upload.initiated_unix_ms)}</Initiated>{_render_checksum(upload)}</Upload>"
         for upload in page.uploads
     )

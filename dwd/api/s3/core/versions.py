@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
-from dwd.api.s3.core.documents import etag_element, owner
+from dwd.api.s3.core.documents import etag_element, render_owner
 from dwd.api.s3.core.listing import choose_name_escaper, render_common_prefixes
-from dwd.api.s3.core.parameters import page_limit, wants_url_encoding
-from dwd.api.s3.core.storage_classes import class_element, restore_element
+from dwd.api.s3.core.parameters import parse_page_limit, wants_url_encoding
+from dwd.api.s3.core.storage_classes import class_element, render_restore_status
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.versions import Versioning
@@ -92,7 +92,7 @@ def read_versions_query(bucket: str, query: Mapping[str, str]) -> VersionsQuery:
             delimiter=query.get("delimiter", ""),
             after_key=after_key,
             after_version=after_version,
-            limit=page_limit(query, "max-keys"),
+            limit=parse_page_limit(query, "max-keys"),
         ),
         url_encoded=wants_url_encoding(query),
     )
@@ -129,7 +129,7 @@ def versions_document(
             f"<NextKeyMarker>{escape_name(page.next_key)}</NextKeyMarker>",
             element("NextVersionIdMarker", page.next_version),
         ]
-    owner_xml, extra = owner(user), metadata or {}
+    owner_xml, extra = render_owner(user), metadata or {}
     content += yield from collect_rows(
         _render_version(
             entry, escape_name, owner_xml + extra.get((entry.object.key, entry.object.version), ""), restores=restores
@@ -150,5 +150,5 @@ def _render_version(entry: VersionInfo, escape_name: Callable[[str], str], extra
         return f"<DeleteMarker>{shared}{extra_xml}</DeleteMarker>"
     return (
         f"<Version>{shared}{etag_element(info.etag)}<Size>{info.size}</Size>{extra_xml}"
-        f"{class_element(info.headers.storage_class)}{restore_element(info.headers) if restores else ''}</Version>"
+        f"{class_element(info.headers.storage_class)}{render_restore_status(info.headers) if restores else ''}</Version>"
     )

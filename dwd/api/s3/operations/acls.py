@@ -17,7 +17,7 @@ async def handle_get_bucket(exchange: Exchange) -> Reply:
 
 async def handle_put_bucket(exchange: Exchange) -> Reply:
     """PUT /bucket?acl: PutBucketAcl. Source: AWS PutBucketAcl."""
-    spec = await requested_acl(exchange)
+    spec = await read_requested_acl(exchange)
     await exchange.access.set_bucket_acl(exchange.caller, exchange.head.bucket, spec, deadline=exchange.deadline())
     return Reply()
 
@@ -34,7 +34,7 @@ async def handle_get_object(exchange: Exchange) -> Reply:
 async def handle_put_object(exchange: Exchange) -> Reply:
     """PUT /bucket/key?acl: PutObjectAcl. Source: AWS PutObjectAcl."""
     head = exchange.head
-    spec = await requested_acl(exchange)
+    spec = await read_requested_acl(exchange)
     await exchange.access.set_object_acl(
         exchange.caller,
         head.bucket,
@@ -46,7 +46,7 @@ async def handle_put_object(exchange: Exchange) -> Reply:
     return Reply()
 
 
-async def requested_acl(exchange: Exchange) -> AclSpec:
+async def read_requested_acl(exchange: Exchange) -> AclSpec:
     """Reads the ACL of a PutBucketAcl or PutObjectAcl request from its headers or its body.
 
     Raises InvalidArgument s3.missing_acl, s3.unexpected_content, and the errors of an invalid ACL.

@@ -75,7 +75,7 @@ async def handle_delete_lifecycle(exchange: Exchange) -> Reply:
 async def handle_get_logging(exchange: Exchange) -> Reply:
     """Handles GetBucketLogging. The document is empty if logging is off."""
     return xml_reply(
-        access_lines.target_document(access_lines.decode_target(await exchange.read_document(access_lines.KIND)))
+        access_lines.render_logging_status(access_lines.decode_target(await exchange.read_document(access_lines.KIND)))
     )
 
 

@@ -13,8 +13,8 @@ from dwd.api.s3.body import BodySource, body_timeout
 from dwd.api.s3.core.access_lists import read_acl_headers
 from dwd.api.s3.core.digest_headers import checksum_headers, read_digests
 from dwd.api.s3.core.documents import etag_element
-from dwd.api.s3.core.encryption import encryption_headers, wanted_encryption
-from dwd.api.s3.core.forms import Form, FormReader, boundary_of
+from dwd.api.s3.core.encryption import encryption_headers, parse_encryption_headers
+from dwd.api.s3.core.forms import Form, FormReader, parse_boundary
 from dwd.api.s3.core.locations import redirect_url
 from dwd.api.s3.core.object_headers import reject_unsupported_headers
 from dwd.api.s3.core.payload import Framing, PayloadPlan, plan_payload
@@ -24,7 +24,7 @@ from dwd.api.s3.core.versions import new_version_headers
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
 from dwd.api.s3.minio.keys import require_unambiguous, resolve_key
 from dwd.api.s3.minio.options import check_fields
-from dwd.api.s3.operations.write_headers import upload_headers
+from dwd.api.s3.operations.write_headers import parse_upload_headers
 from dwd.base.errors import InvalidArgument
 from dwd.objects.authorisation import EXPECTED_OWNER
 from dwd.objects.core.names import KEY
@@ -68,7 +68,7 @@ class FormFile:
             while self._reader.form is None:
                 data = await self._source.read()
                 if not data:
-                    raise self._reader.missing_file()
+                    raise self._reader.missing_file_error()
                 self._first = self._reader.feed(data)
         return self._reader.form
 
@@ -107,7 +107,7 @@ async def handle(exchange: Exchange) -> Reply:
     size = plan_payload(head.headers, UNSIGNED_PAYLOAD, own_checksum=False).length
     if size is None:
         raise InvalidArgument("s3.missing_content_length", "You must provide the Content-Length HTTP header.")
-    file = FormFile(exchange.source, boundary_of(head.headers.get("content-type", "")))
+    file = FormFile(exchange.source, parse_boundary(head.headers.get("content-type", "")))
     form = await file.read_form()
     check_fields(form.fields, exchange.operation)
     if not form.key:
@@ -132,9 +132,9 @@ async def handle(exchange: Exchange) -> Reply:
         head.bucket,
         key,
         body,
-        headers=upload_headers(upload),
+        headers=parse_upload_headers(upload),
         acl=read_acl_headers(headers),
-        encryption=wanted_encryption(headers, secure=exchange.secure),
+        encryption=parse_encryption_headers(headers, secure=exchange.secure),
         deadline=exchange.deadline(size),
     )
     request.size, request.sample = info.size, body.sample

@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 
 from dwd.api.s3.core.access_lists import read_acl_headers
-from dwd.api.s3.core.bucket_access import ownership_of_headers
+from dwd.api.s3.core.bucket_access import read_ownership_header
 from dwd.api.s3.core.listing import buckets_document, read_buckets_query
-from dwd.api.s3.core.tagging import BUCKET_TAGS_MAX, decode_tags, encode_tags, tags_of
+from dwd.api.s3.core.tagging import BUCKET_TAGS_MAX, decode_tags, encode_tags, parse_tag_elements
 from dwd.api.s3.exchange import XML_TYPE, Exchange, Reply, xml_reply
 from dwd.api.s3.operations.bucket_documents import TAGGING, TAGGING_BYTES_MAX
 from dwd.base.errors import AlreadyExists, InvalidArgument
@@ -60,7 +60,7 @@ async def handle_put(exchange: Exchange) -> Reply:
             f"The {location[:64]} location constraint is incompatible for the region specific endpoint this request "
             "was sent to.",
         )
-    ownership, acl = ownership_of_headers(exchange.head.headers), read_acl_headers(exchange.head.headers)
+    ownership, acl = read_ownership_header(exchange.head.headers), read_acl_headers(exchange.head.headers)
     locks = exchange.head.headers.get("x-amz-bucket-object-lock-enabled", "").lower() == "true"
     extra_actions = (*(_LOCKING if locks else ()), *((Action.PUT_BUCKET_TAGGING,) if tags else ()))
     facts = replace(exchange.caller.facts, location=location, bucket_tags=decode_tags(tags))
@@ -120,5 +120,5 @@ def _read_configuration(data: bytes) -> Work[tuple[str, bytes]]:
         raise malformed_xml(
             "only LocationConstraint and one Tags element are allowed; directory buckets are not supported"
         )
-    tags = tags_of(sets[0], BUCKET_TAGS_MAX) if sets else {}
+    tags = parse_tag_elements(sets[0], BUCKET_TAGS_MAX) if sets else {}
     return (text_of(tree, "LocationConstraint") or "").strip(), encode_tags(tags)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dwd.api.s3.core.listing import ListQuery, list_document, read_list_query
+from dwd.api.s3.core.listing import ListQuery, read_list_query, render_object_listing
 from dwd.api.s3.core.routing import Operation
 from dwd.api.s3.core.storage_classes import wants_restore_status
 from dwd.api.s3.core.uploads import read_uploads_query, uploads_document
@@ -26,7 +26,7 @@ async def handle_objects(exchange: Exchange) -> Reply:
         user = (await exchange.objects.bucket(exchange.caller, query.wanted.bucket, deadline=exchange.deadline())).owner
     page = await _fetch_page(exchange, query)
     metadata = await read_metadata(exchange, page.objects) if wants_metadata(exchange.head) else None
-    return xml_reply(await run_in_steps(list_document(query, page, user, restores=restores, metadata=metadata)))
+    return xml_reply(await run_in_steps(render_object_listing(query, page, user, restores=restores, metadata=metadata)))
 
 
 async def handle_versions(exchange: Exchange) -> Reply:

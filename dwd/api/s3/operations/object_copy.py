@@ -7,7 +7,7 @@ from dwd.api.s3.core.access_lists import read_acl_headers
 from dwd.api.s3.core.conditions import parse_write_condition
 from dwd.api.s3.core.copy_source import read_copy_source, replaces_metadata
 from dwd.api.s3.core.digest_headers import parse_kind
-from dwd.api.s3.core.documents import copy_result
+from dwd.api.s3.core.documents import render_copy_result
 from dwd.api.s3.core.encryption import encryption_headers
 from dwd.api.s3.core.lifecycle import expiry_headers
 from dwd.api.s3.core.object_headers import REDIRECT
@@ -16,7 +16,7 @@ from dwd.api.s3.core.storage_classes import HEADER
 from dwd.api.s3.core.versions import new_version_headers
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
 from dwd.api.s3.minio.keys import resolve_source
-from dwd.api.s3.operations.write_headers import copy_headers, encryption_of
+from dwd.api.s3.operations.write_headers import make_header_copier, read_requested_encryption
 from dwd.base.errors import InvalidArgument
 from dwd.net.middleware.request import Effect
 
@@ -24,7 +24,7 @@ from dwd.net.middleware.request import Effect
 async def handle(exchange: Exchange) -> Reply:
     head = exchange.head
     source = await resolve_source(exchange, read_copy_source(head.headers, secure=exchange.secure))
-    encryption = await encryption_of(exchange)
+    encryption = await read_requested_encryption(exchange)
     replace = replaces_metadata(head.headers)
     if REDIRECT in head.headers and not replace:
         message = "A copy takes a website redirect location only with the metadata directive REPLACE."
@@ -43,7 +43,7 @@ async def handle(exchange: Exchange) -> Reply:
             source,
             head.bucket,
             head.key,
-            headers=copy_headers(exchange),
+            headers=make_header_copier(exchange),
             checksum=None if algorithm is None else parse_kind(algorithm, "x-amz-checksum-algorithm"),
             precondition=parse_write_condition(head.headers),
             encryption=encryption,
@@ -51,7 +51,7 @@ async def handle(exchange: Exchange) -> Reply:
             deadline=exchange.deadline(PUT_BYTES_MAX),
         )
     return xml_reply(
-        copy_result("CopyObjectResult", info.etag, info.modified_unix_ms, info.checksum),
+        render_copy_result("CopyObjectResult", info.etag, info.modified_unix_ms, info.checksum),
         {
             **encryption_headers(info.encryption, head.headers, info.headers.kms),
             **new_version_headers(info.version),

@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 
 from dwd.api.s3.core.access_lines import Touched
-from dwd.api.s3.core.batch_delete import DOCUMENT_BYTES_MAX, DeleteItem, Outcome, batch_document, read_batch
+from dwd.api.s3.core.batch_delete import DOCUMENT_BYTES_MAX, DeleteItem, Outcome, read_batch, render_delete_result
 from dwd.api.s3.core.conditions import parse_delete_condition, parse_write_condition
 from dwd.api.s3.core.versions import bypasses_governance, deletion_headers
 from dwd.api.s3.errors import s3_error
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
 from dwd.api.s3.minio.keys import require_unambiguous, resolve_key
-from dwd.api.s3.redirects import redirection
+from dwd.api.s3.redirects import find_region_redirect
 from dwd.base.errors import DwError
 from dwd.net.middleware.request import Effect
 from dwd.objects.core.names import KEY
@@ -77,7 +77,7 @@ async def handle_batch(exchange: Exchange) -> Reply:
         )
         for result in results
     ]
-    return xml_reply(await run_in_steps(batch_document(results, quiet=batch.quiet)), touched=touched)
+    return xml_reply(await run_in_steps(render_delete_result(results, quiet=batch.quiet)), touched=touched)
 
 
 async def _delete_one(exchange: Exchange, item: DeleteItem) -> Outcome:
@@ -89,7 +89,7 @@ async def _delete_one(exchange: Exchange, item: DeleteItem) -> Outcome:
                 await require_unambiguous(exchange, exchange.head.bucket, item.key, item.version)
             deletion = await _delete(exchange, item if key == item.key else replace(item, key=key))
     except DwError as error:
-        if redirection(exchange, error) is not None:
+        if find_region_redirect(exchange, error) is not None:
             raise
         answer = s3_error(error)
         return Outcome(key=item.key, version=item.version, code=answer.code, message=answer.message or error.message)

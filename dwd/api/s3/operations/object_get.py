@@ -5,7 +5,7 @@ from __future__ import annotations
 from dwd.api.s3.core.conditions import read_conditions
 from dwd.api.s3.core.object_headers import response_overrides
 from dwd.api.s3.exchange import Exchange, Reply
-from dwd.api.s3.object_read import apply_if_range, content_reply, open_object
+from dwd.api.s3.object_read import apply_if_range, build_content_reply, open_object
 from dwd.api.s3.operations.read_headers import read_selection, reply_headers
 
 
@@ -18,5 +18,5 @@ async def handle(exchange: Exchange) -> Reply:
     headers = reply_headers(exchange, selection, reader.info, reader.range, reader.checksum)
     if overrides:
         headers.update(overrides)
-    status = 200 if selection.whole or "Content-Range" not in headers else 206
-    return await content_reply(reader, status, headers)
+    status = 200 if selection.is_whole_object or "Content-Range" not in headers else 206
+    return await build_content_reply(reader, status, headers)

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dwd.api.s3.core.attributes import attributes_document, read_attributes_query
 from dwd.api.s3.core.conditions import ReadResult, read_conditions
-from dwd.api.s3.core.encryption import customer_key, reject_sse_headers
+from dwd.api.s3.core.encryption import parse_customer_key, reject_sse_headers
 from dwd.api.s3.core.object_headers import response_overrides
 from dwd.api.s3.core.versions import version_headers
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
-from dwd.api.s3.object_read import apply_if_range, not_modified, open_object
+from dwd.api.s3.object_read import apply_if_range, not_modified_reply, open_object
 from dwd.api.s3.operations.read_headers import read_selection, reply_headers
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.s3protocol.dates import http_date
@@ -19,7 +19,7 @@ async def handle(exchange: Exchange) -> Reply:
     selection = await apply_if_range(exchange, read_selection(exchange))
     head = exchange.head
     conditions = read_conditions(head.headers)
-    if selection.whole:
+    if selection.is_whole_object:
         info = await exchange.objects.head(
             exchange.caller,
             head.bucket,
@@ -29,7 +29,7 @@ async def handle(exchange: Exchange) -> Reply:
             deadline=exchange.deadline(),
         )
         if conditions.evaluate(info) is ReadResult.NOT_MODIFIED:
-            return not_modified(info)
+            return not_modified_reply(info)
         span, checksum = ByteRange(start=0, end=info.size), info.checksum
     else:
         reader = await open_object(exchange, selection, conditions)
@@ -51,7 +51,7 @@ async def handle_attributes(exchange: Exchange) -> Reply:
         exchange.caller,
         head.bucket,
         head.key,
-        customer_key=customer_key(head.headers, secure=exchange.secure),
+        customer_key=parse_customer_key(head.headers, secure=exchange.secure),
         version=head.query.get("versionId", ""),
         after=query.after,
         limit=query.limit,

@@ -7,10 +7,10 @@ from dwd.api.s3.core.conditions import parse_write_condition
 from dwd.api.s3.core.digest_headers import checksum_headers
 from dwd.api.s3.core.encryption import encryption_headers
 from dwd.api.s3.core.lifecycle import expiry_headers
-from dwd.api.s3.core.storage_classes import class_headers
+from dwd.api.s3.core.storage_classes import storage_class_headers
 from dwd.api.s3.core.versions import new_version_headers
 from dwd.api.s3.exchange import Exchange, Reply
-from dwd.api.s3.operations.write_headers import encryption_of, upload_headers
+from dwd.api.s3.operations.write_headers import parse_upload_headers, read_requested_encryption
 
 
 async def handle(exchange: Exchange) -> Reply:
@@ -21,9 +21,9 @@ async def handle(exchange: Exchange) -> Reply:
         head.bucket,
         head.key,
         body,
-        headers=upload_headers(exchange),
+        headers=parse_upload_headers(exchange),
         precondition=parse_write_condition(head.headers),
-        encryption=await encryption_of(exchange),
+        encryption=await read_requested_encryption(exchange),
         acl=read_acl_headers(head.headers),
         deadline=exchange.deadline(body.bytes_max),
     )
@@ -32,7 +32,7 @@ async def handle(exchange: Exchange) -> Reply:
         "ETag": f'"{info.etag}"',
         **encryption_headers(info.encryption, head.headers, info.headers.kms),
         **new_version_headers(info.version),
-        **class_headers(info.headers),
+        **storage_class_headers(info.headers),
         **expiry_headers(exchange.objects.expiry(info)),
     }
     if info.checksum is not None:

@@ -6,10 +6,10 @@ Source: AWS GetObject, HeadObject.
 from __future__ import annotations
 
 from dwd.api.s3.core.digest_headers import checksum_headers
-from dwd.api.s3.core.encryption import OFFERED, customer_key, encryption_headers, reject_sse_headers
+from dwd.api.s3.core.encryption import OFFERED, encryption_headers, parse_customer_key, reject_sse_headers
 from dwd.api.s3.core.lifecycle import expiry_headers
 from dwd.api.s3.core.object_headers import entity_headers
-from dwd.api.s3.core.parameters import part_number
+from dwd.api.s3.core.parameters import parse_part_number
 from dwd.api.s3.core.ranges import parse_range
 from dwd.api.s3.core.versions import version_headers
 from dwd.api.s3.exchange import Exchange
@@ -32,7 +32,7 @@ def read_selection(exchange: Exchange) -> Selection:
     if not head.query and _SELECTING.isdisjoint(head.headers):
         return _WHOLE
     reject_sse_headers(head.headers)
-    customer = customer_key(head.headers, secure=exchange.secure)
+    customer = parse_customer_key(head.headers, secure=exchange.secure)
     byte_range = parse_range(head.headers.get("range"))
     text = head.query.get("partNumber")
     version = head.query.get("versionId", "")
@@ -41,7 +41,7 @@ def read_selection(exchange: Exchange) -> Selection:
         return Selection(wanted=byte_range, if_range=if_range, customer_key=customer, version=version)
     if "range" in head.headers:
         raise InvalidArgument("s3.invalid_request", "Cannot specify both Range header and partNumber query parameter")
-    return Selection(wanted=None, part=part_number(text), if_range="", customer_key=customer, version=version)
+    return Selection(wanted=None, part=parse_part_number(text), if_range="", customer_key=customer, version=version)
 
 
 def reply_headers(
@@ -57,7 +57,7 @@ def reply_headers(
         headers |= expiry_headers(due)
     if info.replication is not None:
         headers["x-amz-replication-status"] = info.replication.value
-    if not selection.whole and span.end > span.start:
+    if not selection.is_whole_object and span.end > span.start:
         headers["Content-Range"] = f"bytes {span.start}-{span.end - 1}/{info.size}"
     if selection.part is not None and info.part_count:
         headers["x-amz-mp-parts-count"] = str(info.part_count)

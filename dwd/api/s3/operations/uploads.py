@@ -6,25 +6,25 @@ from dwd.api.s3.core.access_lines import Touched
 from dwd.api.s3.core.access_lists import read_acl_headers
 from dwd.api.s3.core.conditions import parse_write_condition
 from dwd.api.s3.core.copy_source import read_copy_source
-from dwd.api.s3.core.documents import completion_document, copy_result
-from dwd.api.s3.core.encryption import customer_key, encryption_headers, reject_sse_headers
+from dwd.api.s3.core.documents import completion_document, render_copy_result
+from dwd.api.s3.core.encryption import encryption_headers, parse_customer_key, reject_sse_headers
 from dwd.api.s3.core.lifecycle import expiry_headers
-from dwd.api.s3.core.parameters import object_size, page_limit, part_number, whole_number
+from dwd.api.s3.core.parameters import parse_int_parameter, parse_object_size, parse_page_limit, parse_part_number
 from dwd.api.s3.core.payload import PUT_BYTES_MAX
 from dwd.api.s3.core.ranges import parse_copy_range
 from dwd.api.s3.core.uploads import (
     DOCUMENT_BYTES_MAX,
     claims_composite,
-    completion_checksum,
     initiation_document,
+    parse_completion_checksum,
+    parse_upload_checksum,
     parts_document,
     read_completion,
-    upload_checksum,
 )
 from dwd.api.s3.core.versions import new_version_headers
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
 from dwd.api.s3.minio.keys import resolve_source
-from dwd.api.s3.operations.write_headers import encryption_of, upload_headers
+from dwd.api.s3.operations.write_headers import parse_upload_headers, read_requested_encryption
 from dwd.base.errors import InvalidArgument
 from dwd.net.middleware.request import Effect
 from dwd.objects.s3protocol.checksums import HEADER_OF
@@ -35,15 +35,15 @@ from dwd.runtime.turns import run_in_steps
 async def handle_create(exchange: Exchange) -> Reply:
     """POST /bucket/key?uploads: CreateMultipartUpload. Source: AWS CreateMultipartUpload."""
     head = exchange.head
-    kind, composite = upload_checksum(head.headers)
+    kind, composite = parse_upload_checksum(head.headers)
     info = await exchange.objects.create_upload(
         exchange.caller,
         head.bucket,
         head.key,
-        headers=upload_headers(exchange),
+        headers=parse_upload_headers(exchange),
         checksum_kind=kind,
         checksum_composite=composite,
-        encryption=await encryption_of(exchange),
+        encryption=await read_requested_encryption(exchange),
         acl=read_acl_headers(head.headers),
         deadline=exchange.deadline(),
     )
@@ -57,7 +57,7 @@ async def handle_create(exchange: Exchange) -> Reply:
 async def handle_put_part(exchange: Exchange) -> Reply:
     """PUT /bucket/key?partNumber&uploadId: UploadPart. Source: AWS UploadPart."""
     head = exchange.head
-    number = part_number(head.query.get("partNumber", ""))
+    number = parse_part_number(head.query.get("partNumber", ""))
     body = exchange.body()
     part = await exchange.objects.put_part(
         exchange.caller,
@@ -66,7 +66,7 @@ async def handle_put_part(exchange: Exchange) -> Reply:
         head.query["uploadId"],
         number,
         body,
-        encryption=await encryption_of(exchange),
+        encryption=await read_requested_encryption(exchange),
         deadline=exchange.deadline(body.bytes_max),
     )
     exchange.request.size, exchange.request.sample = part.size, body.sample
@@ -80,7 +80,7 @@ async def handle_copy_part(exchange: Exchange) -> Reply:
     """PUT /bucket/key?partNumber&uploadId with x-amz-copy-source: UploadPartCopy. Source: AWS UploadPartCopy."""
     head = exchange.head
     reject_sse_headers(head.headers)
-    number = part_number(head.query.get("partNumber", ""))
+    number = parse_part_number(head.query.get("partNumber", ""))
     source = await resolve_source(exchange, read_copy_source(head.headers, secure=exchange.secure))
     async with exchange.guard_object(Effect.READ, source.bucket, source.key, source.version):
         part = await exchange.objects.copy_part(
@@ -91,11 +91,11 @@ async def handle_copy_part(exchange: Exchange) -> Reply:
             head.key,
             head.query["uploadId"],
             number,
-            customer_key=customer_key(head.headers, secure=exchange.secure),
+            customer_key=parse_customer_key(head.headers, secure=exchange.secure),
             deadline=exchange.deadline(PUT_BYTES_MAX),
         )
     return xml_reply(
-        copy_result("CopyPartResult", part.etag, part.modified_unix_ms, part.checksum),
+        render_copy_result("CopyPartResult", part.etag, part.modified_unix_ms, part.checksum),
         encryption_headers(part.encryption, head.headers, part.kms),
         touched=[Touched(operation="REST.COPY.PART_GET", bucket=source.bucket, key=source.key, version=source.version)],
     )
@@ -104,8 +104,8 @@ async def handle_copy_part(exchange: Exchange) -> Reply:
 async def handle_list_parts(exchange: Exchange) -> Reply:
     """GET /bucket/key?uploadId: ListParts. Source: AWS ListParts."""
     head = exchange.head
-    after = whole_number(head.query, "part-number-marker", default=0)
-    limit = page_limit(head.query, "max-parts")
+    after = parse_int_parameter(head.query, "part-number-marker", default=0)
+    limit = parse_page_limit(head.query, "max-parts")
     page = await exchange.objects.list_parts(
         exchange.caller,
         head.bucket,
@@ -113,7 +113,7 @@ async def handle_list_parts(exchange: Exchange) -> Reply:
         head.query["uploadId"],
         after=after,
         limit=max(limit, 1),
-        customer_key=customer_key(head.headers, secure=exchange.secure),
+        customer_key=parse_customer_key(head.headers, secure=exchange.secure),
         deadline=exchange.deadline(),
     )
     document = parts_document(page, after=after, limit=limit)
@@ -132,10 +132,10 @@ async def handle_complete(exchange: Exchange) -> Reply:
         head.query["uploadId"],
         parts,
         claim=Claim(
-            checksum=completion_checksum(head.headers),
+            checksum=parse_completion_checksum(head.headers),
             checksum_composite=claims_composite(head.headers),
-            size=object_size(head.headers),
-            customer_key=customer_key(head.headers, secure=exchange.secure),
+            size=parse_object_size(head.headers),
+            customer_key=parse_customer_key(head.headers, secure=exchange.secure),
         ),
         precondition=parse_write_condition(head.headers),
         deadline=exchange.deadline(),

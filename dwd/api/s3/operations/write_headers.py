@@ -6,11 +6,11 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from dwd.api.s3.core.copy_source import replaces_metadata, replaces_tags
-from dwd.api.s3.core.encryption import wanted_encryption, wanted_kms_options
+from dwd.api.s3.core.encryption import parse_encryption_headers, parse_kms_options
 from dwd.api.s3.core.object_headers import read_object_headers
 from dwd.api.s3.core.object_lock import parse_lock_headers
 from dwd.api.s3.core.storage_classes import parse_storage_class
-from dwd.api.s3.core.tagging import header_tags
+from dwd.api.s3.core.tagging import parse_tagging_header
 from dwd.api.s3.exchange import Exchange
 from dwd.base.errors import InvalidArgument
 from dwd.objects.access.actions import Action
@@ -18,19 +18,23 @@ from dwd.objects.encryption import Encryption
 from dwd.objects.values import ObjectHeaders, inherit_headers
 
 
-def upload_headers(exchange: Exchange) -> ObjectHeaders:
+def parse_upload_headers(exchange: Exchange) -> ObjectHeaders:
     """Returns the headers to store with a single or multipart upload. Raises InvalidArgument."""
     headers = exchange.head.headers
-    metadata, tags, storage_class = read_object_headers(headers), header_tags(headers), parse_storage_class(headers)
-    lock, kms = parse_lock_headers(headers, exchange.clock.unix_ms()), wanted_kms_options(headers)
+    metadata, tags, storage_class = (
+        read_object_headers(headers),
+        parse_tagging_header(headers),
+        parse_storage_class(headers),
+    )
+    lock, kms = parse_lock_headers(headers, exchange.clock.unix_ms()), parse_kms_options(headers)
     if tags or storage_class or lock or kms:
         return replace(metadata, tags=tags, storage_class=storage_class, lock=lock, kms=kms)
     return metadata
 
 
-def copy_headers(exchange: Exchange) -> Callable[[ObjectHeaders], ObjectHeaders]:
+def make_header_copier(exchange: Exchange) -> Callable[[ObjectHeaders], ObjectHeaders]:
     """Returns a function that applies the copy directives to the source's headers. Raises InvalidArgument."""
-    requested = upload_headers(exchange)
+    requested = parse_upload_headers(exchange)
     new_metadata, new_tags = replaces_metadata(exchange.head.headers), replaces_tags(exchange.head.headers)
 
     def apply_directives(source: ObjectHeaders) -> ObjectHeaders:
@@ -42,14 +46,14 @@ def copy_headers(exchange: Exchange) -> Callable[[ObjectHeaders], ObjectHeaders]
     return apply_directives
 
 
-async def encryption_of(exchange: Exchange) -> Encryption | None:
+async def read_requested_encryption(exchange: Exchange) -> Encryption | None:
     """Returns the requested encryption. Raises InvalidArgument for invalid headers.
 
     An access denial takes precedence, because a policy that requires one algorithm also denies unknown ones.
     """
     head = exchange.head
     try:
-        return wanted_encryption(head.headers, secure=exchange.secure)
+        return parse_encryption_headers(head.headers, secure=exchange.secure)
     except InvalidArgument:
         await exchange.objects.bucket(
             exchange.caller, head.bucket, action=Action.PUT_OBJECT, key=head.key, deadline=exchange.deadline()

@@ -68,7 +68,7 @@ def read_parameters(head: RequestHead, body: bytes) -> Mapping[str, str]:
     return parameters
 
 
-def session_request(parameters: Mapping[str, str]) -> SessionRequest:
+def parse_session_request(parameters: Mapping[str, str]) -> SessionRequest:
     """Parses the requested session's role, name, duration and policy. Raises InvalidArgument sts.validation."""
     name, seconds, arn = (parameters.get(key, "") for key in ("RoleSessionName", "DurationSeconds", "RoleArn"))
     if name and not _NAME.fullmatch(name):
@@ -83,7 +83,7 @@ def session_request(parameters: Mapping[str, str]) -> SessionRequest:
     )
 
 
-def session_result(issued: Issued) -> str:
+def render_session_result(issued: Issued) -> str:
     session, claims = issued.session, dict(issued.session.claims)
     parts = {
         "AccessKeyId": issued.access_key,
@@ -100,14 +100,14 @@ def session_result(issued: Issued) -> str:
     return result + "".join(element(name, claims[claim][0]) for name, claim in claim_names.items() if claims.get(claim))
 
 
-def identity_result(user: str, session: Session | None) -> str:
+def render_identity_result(user: str, session: Session | None) -> str:
     arn = f"arn:aws:iam::{ACCOUNT}:user/{user}"
     if session is not None and session.role:
         arn, user = _format_role_arn(session), _format_role_id(session)
     return element("Arn", arn) + element("UserId", user) + element("Account", ACCOUNT)
 
 
-def response(action: str, result: str, request_id: str) -> bytes:
+def render_sts_response(action: str, result: str, request_id: str) -> bytes:
     content = f"<{action}Result>{result}</{action}Result>" + _render_group(
         "ResponseMetadata", {"RequestId": request_id}
     )

@@ -22,7 +22,7 @@ async def handle_sts(exchange: Exchange) -> Reply:
         raise InvalidArgument("s3.not_implemented", "This server does not offer STS.")
     request, body = exchange.request, await exchange.body().read_all(BODY_BYTES_MAX)
     parameters = documents.read_parameters(exchange.head, body)
-    action, session_request = parameters["Action"], documents.session_request(parameters)
+    action, session_request = parameters["Action"], documents.parse_session_request(parameters)
     request.action = action
     if action == documents.WEB_IDENTITY:
         issued = await (await exchange.issuer()).issue_for_web_identity(
@@ -34,12 +34,14 @@ async def handle_sts(exchange: Exchange) -> Reply:
         origin = await exchange.authenticator.authenticate_sts(exchange.head, hashlib.sha256(body).hexdigest(), request)
         await exchange.middleware.admit(request)
         if action == "GetCallerIdentity":
-            return _build_reply(action, documents.identity_result(origin.caller.user, origin.session), request.id)
+            return _build_reply(
+                action, documents.render_identity_result(origin.caller.user, origin.session), request.id
+            )
         issued = await (await exchange.issuer()).issue_for_key(origin, session_request)
     request.effect, request.notes = Effect.SIGN_IN, issued.session.describe(issued.access_key)
-    return _build_reply(action, documents.session_result(issued), request.id)
+    return _build_reply(action, documents.render_session_result(issued), request.id)
 
 
 def _build_reply(action: str, result: str, request_id: str) -> Reply:
     headers = {"Content-Type": "text/xml", "Cache-Control": "no-store", "x-amzn-RequestId": request_id}
-    return Reply(headers=headers, body=documents.response(action, result, request_id))
+    return Reply(headers=headers, body=documents.render_sts_response(action, result, request_id))

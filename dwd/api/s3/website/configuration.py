@@ -46,7 +46,7 @@ class RoutingRule:
         """Returns whether the rule matches. `status` is 0 before the object lookup, or the failed lookup's status."""
         return key.startswith(self.prefix) and int(self.condition.get("HttpErrorCodeReturnedEquals", 0)) == status
 
-    def target(self, key: str) -> str:
+    def redirect_path(self, key: str) -> str:
         """Returns the part of the redirect URL after the host and its slash.
 
         The rule's replacement text keeps its URL syntax, such as "?" and "#". The requested key is percent-encoded.

@@ -94,7 +94,7 @@ async def _handle_error(exchange: Exchange, site: Website, error: DwError) -> Re
 def _apply_routing_rules(exchange: Exchange, site: Website, status: int = 0) -> Reply | None:
     key = exchange.head.key
     rule = next((rule for rule in site.rules if rule.applies(key, status)), None)
-    return _build_redirect(exchange, rule.redirect, rule.target(key)) if rule else None
+    return _build_redirect(exchange, rule.redirect, rule.redirect_path(key)) if rule else None
 
 
 def _build_redirect(exchange: Exchange, redirect: Mapping[str, str], target: str) -> Reply:

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from hashlib import sha256
 
 
-def parent(left: bytes, right: bytes) -> bytes:
+def hash_children(left: bytes, right: bytes) -> bytes:
     return sha256(b"\x01" + left + right).digest()
 
 
@@ -23,7 +23,7 @@ class Tree:
     def add(self, leaf: bytes) -> None:
         carry = self.size
         while carry & 1:
-            leaf = parent(self.peaks.pop(), leaf)
+            leaf = hash_children(self.peaks.pop(), leaf)
             carry >>= 1
         self.peaks.append(leaf)
         self.size += 1
@@ -33,11 +33,11 @@ class Tree:
             return sha256().digest()
         root = self.peaks[-1]
         for peak in reversed(self.peaks[:-1]):
-            root = parent(peak, root)
+            root = hash_children(peak, root)
         return root
 
 
-def siblings(index: int, size: int) -> list[range]:
+def list_sibling_ranges(index: int, size: int) -> list[range]:
     """Returns the range of leaves that each hash in a leaf's inclusion proof covers, from the leaf upwards."""
     start, end, ranges = 0, size, []
     while end - start > 1:

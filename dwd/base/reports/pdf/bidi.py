@@ -24,7 +24,7 @@ _CLOSING = {"(": ")", "[": "]", "{": "}"}
 Item = TypeVar("Item")
 
 
-def levels_of(text: str) -> list[int]:
+def compute_bidi_levels(text: str) -> list[int]:
     """Returns the bidi embedding level of each character. Text at an odd level runs from right to left."""
     kinds = "L" + "".join(_CLASSES.get(unicodedata.bidirectional(character), " ") for character in text)
     kinds = re.sub("(.)m+", lambda run: run[1] * len(run[0]), kinds)  # W1

@@ -49,7 +49,7 @@ class SystemFonts:
         self._outlines: dict[tuple[Path, int, Point], str] = {}
         self._clusters: dict[Cluster, Cluster] = {}
 
-    def font_for(self, text: str) -> Path | None:
+    def find_font(self, text: str) -> Path | None:
         """Returns a font that has all characters of the text, preferring a font named after the text's script."""
         if text not in self._found:
             script, needed = script_of(text[0]), set(MODIFIERS.sub("", text))

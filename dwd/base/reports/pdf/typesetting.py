@@ -16,7 +16,7 @@ from reportlab.pdfbase.pdfmetrics import stringWidth
 
 from dwd.base.escaping import MODIFIERS, escape_code_points, is_visible_at
 from dwd.base.frozen import frozen
-from dwd.base.reports.pdf.bidi import in_visual_order, levels_of
+from dwd.base.reports.pdf.bidi import compute_bidi_levels, in_visual_order
 from dwd.base.reports.pdf.fonts import EM, Cluster, SystemFonts, script_of
 
 CODE_POINT_FONT = "Courier-Bold"
@@ -54,7 +54,9 @@ def _shape_pieces(text: str, standard: str, fonts: SystemFonts) -> Iterator[Piec
         yield from (_make_standard_piece(word, standard) for word in re.findall("[^ ]+| ", text))
         return
     runs = list(_split_by_font(text, standard, fonts))
-    levels = iter(levels_of("".join("x" * len(run) if font == CODE_POINT_FONT else run for run, font in runs)))
+    levels = iter(
+        compute_bidi_levels("".join("x" * len(run) if font == CODE_POINT_FONT else run for run, font in runs))
+    )
     for run, font in runs:
         for level, group in groupby(zip(run, islice(levels, len(run)), strict=True), lambda pair: pair[1]):
             part = "".join(char for char, _ in group)
@@ -75,7 +77,7 @@ def _split_by_font(text: str, standard: str, fonts: SystemFonts) -> Iterator[tup
     """Yields the parts of the text with their fonts. A word is split only if no font has all its characters."""
 
     def find_font(part: str) -> Path | str | None:
-        return standard if _is_western(part) else fonts.font_for(part) if MODIFIERS.sub("", part) else None
+        return standard if _is_western(part) else fonts.find_font(part) if MODIFIERS.sub("", part) else None
 
     for is_visible, positions in groupby(range(len(text)), lambda position: is_visible_at(text, position)):
         part = "".join(text[position] for position in positions)

@@ -80,7 +80,7 @@ def match_pattern(pattern: Pattern) -> Part:
 
     def validate(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
         text = str(value)
-        if validator.step(pattern.steps(text)):
+        if validator.count_steps(pattern.estimate_steps(text)):
             yield
         return (
             None if pattern.occurs_in(text) else Failure(place, "pattern", f"strings that match {pattern.text[:100]}")
@@ -120,7 +120,7 @@ class Members:
             failure = yield from validator.hold(self.names, name, place)
             if failure is not None:
                 return Failure(place, "propertyNames", failure.allowed)
-            if self.like and validator.step(sum(pattern.steps(name) for pattern, _ in self.like)):
+            if self.like and validator.count_steps(sum(pattern.estimate_steps(name) for pattern, _ in self.like)):
                 yield
             nodes = [node for pattern, node in self.like if pattern.occurs_in(name)]
             if name in self.named:
@@ -163,6 +163,6 @@ def contains(node: Node, at_least: int, at_most: int | None) -> Part:
     return validate
 
 
-def unique(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
+def check_unique_items(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
     differ = yield from all_differ(validator, value if isinstance(value, list) else [])
     return None if differ else Failure(place, "uniqueItems", "unique items")

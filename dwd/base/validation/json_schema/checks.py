@@ -11,7 +11,7 @@ from typing import TypeGuard
 
 from dwd.base.validation.json_read import Json
 from dwd.base.validation.json_schema.validator import Check
-from dwd.base.validation.json_schema.values import same
+from dwd.base.validation.json_schema.values import is_json_equal
 
 NUMBER = (int, float)
 SHOWN_CHARACTERS_MAX = 100
@@ -54,7 +54,7 @@ def _compile_enum(spec: Json) -> Check:
 
     def is_listed(value: Json) -> bool:
         if isinstance(value, list | dict):
-            return any(same(item, value) for item in containers)
+            return any(is_json_equal(item, value) for item in containers)
         return (isinstance(value, bool), value) in scalars
 
     return Check("enum", f"one of {_abbreviate(spec)}", object, is_listed, _estimate_steps(containers))
@@ -62,7 +62,11 @@ def _compile_enum(spec: Json) -> Check:
 
 def _compile_const(spec: Json) -> Check:
     return Check(
-        "const", f"the value {_abbreviate(spec)}", object, lambda value: same(spec, value), _estimate_steps(spec)
+        "const",
+        f"the value {_abbreviate(spec)}",
+        object,
+        lambda value: is_json_equal(spec, value),
+        _estimate_steps(spec),
     )
 
 

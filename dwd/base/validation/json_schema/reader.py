@@ -154,7 +154,7 @@ class Reader:
         if not isinstance(spec.get("uniqueItems", False), bool):
             raise invalid_schema_error(f"{place}/uniqueItems", "expected true or false")
         if spec.get("uniqueItems"):
-            node.parts.append((list, applicators.unique))
+            node.parts.append((list, applicators.check_unique_items))
 
     def _read_list(self, spec: Given, keyword: str, place: str) -> list[Node]:
         schemas = spec[keyword]

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dwd.base.errors import InvalidArgument
 from dwd.base.validation.json_read import Json
 from dwd.base.validation.json_schema.reader import Reader
-from dwd.base.validation.json_schema.validator import Node, Validator, pointer
+from dwd.base.validation.json_schema.validator import Node, Validator, format_json_pointer
 from dwd.base.work import Work
 
 
@@ -26,7 +26,7 @@ class Schema:
         """
         failure = yield from Validator().hold(self._root, value, None)
         if failure is not None:
-            place = pointer(failure.place)
+            place = format_json_pointer(failure.place)
             raise InvalidArgument(
                 "validation.schema_refused",
                 f"The document does not match its schema at {place}: {failure.keyword} accepts {failure.allowed}",

@@ -89,7 +89,7 @@ class Validator:
 
         Raises InvalidArgument validation.schema_steps if validation takes too many steps.
         """
-        if self.step(node.steps):
+        if self.count_steps(node.steps):
             yield
         for check in node.checks:
             if isinstance(value, check.kind) and not check.holds(value):
@@ -108,7 +108,7 @@ class Validator:
         self._depth -= 1
         return None
 
-    def step(self, steps: int = 1) -> bool:
+    def count_steps(self, steps: int = 1) -> bool:
         """Counts `steps`, and returns whether it is time to yield."""
         self._steps += steps
         if self._steps < self._pause:
@@ -119,7 +119,7 @@ class Validator:
         return True
 
 
-def pointer(place: Place) -> str:
+def format_json_pointer(place: Place) -> str:
     """Returns `place` as a JSON pointer (RFC 6901), or only its end if it is long. "/" is the whole document."""
     names: list[str] = []
     while place is not None:

@@ -9,14 +9,14 @@ from dwd.base.validation.json_schema.validator import Validator
 from dwd.base.work import Work
 
 
-def same(one: Json, other: Json) -> bool:
+def is_json_equal(one: Json, other: Json) -> bool:
     """Returns whether two values are equal, in time proportional to the smaller one."""
     if isinstance(one, bool) or isinstance(other, bool):
         return one is other
     if isinstance(one, list) and isinstance(other, list):
-        return len(one) == len(other) and all(map(same, one, other))
+        return len(one) == len(other) and all(map(is_json_equal, one, other))
     if isinstance(one, dict) and isinstance(other, dict):
-        return one.keys() == other.keys() and all(same(value, other[name]) for name, value in one.items())
+        return one.keys() == other.keys() and all(is_json_equal(value, other[name]) for name, value in one.items())
     return one == other
 
 
@@ -34,7 +34,7 @@ def all_differ(validator: Validator, values: list[Json]) -> Work[bool]:
 
 
 def _intern_value(validator: Validator, value: Json, numbers: dict[Hashable, int]) -> Work[int]:
-    if validator.step():
+    if validator.count_steps():
         yield
     key: Hashable
     if isinstance(value, list):

@@ -20,7 +20,7 @@ from dwd.base.errors import Corrupt, DwError
 from dwd.base.units import MIB
 from dwd.blocks.devices.volumes.fragment import FRAME_FRAGMENT, FRAME_TOMBSTONE, KEY_BYTES, FragmentKey, encode_keys
 from dwd.blocks.devices.volumes.index import Place
-from dwd.blocks.devices.volumes.recovery import changes_of_frame, first_sequence
+from dwd.blocks.devices.volumes.recovery import decode_first_sequence, decode_index_changes
 from dwd.blocks.devices.volumes.sizes import LIVE_SHARE, LIVE_SHARE_DEVICE
 from dwd.blocks.devices.volumes.volumes import Volumes
 from dwd.runtime.files import Buffer, File
@@ -143,11 +143,11 @@ class Compaction:
         try:
             self._file = file = volumes.files.open(volumes.policy.path(segment), writable=False)
         except DwError:
-            volumes.forget_listing()  # somebody may have removed the file
+            volumes.invalidate_listing()  # somebody may have removed the file
             raise
         if segment > min(volumes.list_segments()):
             self._tombstones_left = max(TOMBSTONES_MIN, int(file.size() * TOMBSTONES_SHARE_MAX) // KEY_BYTES)
-        sequence = first_sequence(file.read_at(0, HEADER_BYTES), journal=volumes.journal, segment=segment)
+        sequence = decode_first_sequence(file.read_at(0, HEADER_BYTES), journal=volumes.journal, segment=segment)
         self._iter_frames = _iter_frames(SegmentScan(file, journal=volumes.journal, segment=segment, sequence=sequence))
 
     def _collect_live_data(self) -> _Piece | None:
@@ -158,10 +158,10 @@ class Compaction:
             piece.scanned += len(payload)
             for key, place in _decode_changes(frame, payload):
                 if place is None:
-                    if self._tombstones_left and self._volumes.place_of(key) is None:
+                    if self._tombstones_left and self._volumes.find_place(key) is None:
                         piece.tombstones.append(key)
                         self._tombstones_left -= 1
-                elif self._volumes.place_of(key) == place:
+                elif self._volumes.find_place(key) == place:
                     piece.copies.append((key, place, payload))
                     size += len(payload)
             if max(size, piece.scanned // 4) >= self._piece_bytes or len(piece.tombstones) >= TOMBSTONES_MAX:
@@ -188,7 +188,7 @@ class Compaction:
         volumes, piece, bad = self._volumes, _Piece(copies=[], tombstones=[], scanned=0), []
         for key, place in volumes.index.list_in_volume(self.segment, 0, LEFT_MAX):
             piece.scanned += place.bytes
-            if volumes.place_of(key) != place:
+            if volumes.find_place(key) != place:
                 continue
             try:
                 piece.copies.append((key, place, volumes.read_raw(key, place)))
@@ -219,7 +219,7 @@ def _iter_frames(scan: SegmentScan) -> Iterator[tuple[FrameHeader, memoryview]]:
 
 def _decode_changes(frame: FrameHeader, payload: memoryview) -> list[tuple[FragmentKey, Place | None]]:
     try:
-        return list(changes_of_frame(frame, payload))
+        return list(decode_index_changes(frame, payload))
     except Corrupt:
         return []
 

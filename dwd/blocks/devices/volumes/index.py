@@ -180,7 +180,7 @@ class FragmentIndex:
                 "blocks.index_damaged", f"volume {segment}: the index has {row[0]} fragments, expected {use.fragments}"
             )
 
-    def checkpoint(self) -> Checkpoint | None:
+    def read_checkpoint(self) -> Checkpoint | None:
         """Returns the checkpoint, or None if none was stored for these volumes."""
         with self._lock_database():
             row = self._db.execute("SELECT journal, segment, offset, sequence FROM checkpoint").fetchone()

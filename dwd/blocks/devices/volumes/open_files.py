@@ -59,7 +59,7 @@ class OpenFiles:
         finally:
             self._lock.release()
 
-    def forget(self, segment: int) -> None:
+    def evict(self, segment: int) -> None:
         """Evicts the file of a volume that will not be opened again."""
         with self._lock:
             if segment in self._open:

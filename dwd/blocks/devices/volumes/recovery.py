@@ -66,7 +66,7 @@ def recover(files: Files, directory: Path, journal: bytes, index: FragmentIndex,
     Changes nothing on the device unless `writable`. Raises StorageFailed (IndexDamaged), VersionRefused or Corrupt.
     """
     segments = list_volumes(files, directory)
-    checkpoint = index.checkpoint()
+    checkpoint = index.read_checkpoint()
     if checkpoint is None:
         index.clear()
     if writable and segments:
@@ -74,7 +74,7 @@ def recover(files: Files, directory: Path, journal: bytes, index: FragmentIndex,
     return _Scan(files, directory, segments, journal, index, writable=writable).run(checkpoint)
 
 
-def changes_of_frame(frame: FrameHeader, payload: memoryview) -> Iterator[Change]:
+def decode_index_changes(frame: FrameHeader, payload: memoryview) -> Iterator[Change]:
     """Yields the index changes that one frame causes. Raises Corrupt or VersionRefused."""
     if frame.kind == FRAME_TOMBSTONE:
         yield from ((key, None) for key in decode_keys(payload))
@@ -83,7 +83,7 @@ def changes_of_frame(frame: FrameHeader, payload: memoryview) -> Iterator[Change
         yield head.key, Place(frame.position.segment, frame.position.offset, head.size, head.length)
 
 
-def first_sequence(page: bytes, *, journal: bytes, segment: int) -> int | None:
+def decode_first_sequence(page: bytes, *, journal: bytes, segment: int) -> int | None:
     """Returns the first batch's sequence number from a volume's header page, or None if the page is damaged.
 
     Raises Corrupt blocks.volume_foreign if the volume belongs to another device.
@@ -172,7 +172,7 @@ class _Scan:
             has_header = True
             if not resume_at:
                 offset = HEADER_BYTES
-                sequence = first_sequence(file.read_at(0, HEADER_BYTES), journal=self._journal, segment=segment)
+                sequence = decode_first_sequence(file.read_at(0, HEADER_BYTES), journal=self._journal, segment=segment)
                 has_header = sequence is not None
             batch_count = self._scan_batches(file, segment, offset, sequence, last=last)
         if has_header:
@@ -222,7 +222,7 @@ class _Scan:
     def _collect_changes(self, frames: Iterable[tuple[FrameHeader, memoryview]]) -> None:
         for frame, payload in frames:
             try:
-                self._changes.update(changes_of_frame(frame, payload))
+                self._changes.update(decode_index_changes(frame, payload))
             except Corrupt as error:
                 self._damaged += 1
                 _log.warning("volume contains an unreadable fragment", offset=frame.position.offset, error=str(error))

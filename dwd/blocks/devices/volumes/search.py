@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from dwd.base.errors import Corrupt
 from dwd.base.units import MIB
 from dwd.blocks.devices.volumes.fragment import FRAME_FRAGMENT, decode_head
-from dwd.blocks.devices.volumes.recovery import changes_of_frame, first_sequence
+from dwd.blocks.devices.volumes.recovery import decode_first_sequence, decode_index_changes
 from dwd.blocks.devices.volumes.volumes import Volumes
 from dwd.runtime.files import File
 from dwd.runtime.journal.frames import FrameHeader
@@ -50,7 +50,7 @@ class VolumeSearch:
             segment = await volumes.run(self._advance)
         except BaseException:
             self._close()
-            volumes.forget_listing()  # somebody may have removed the file
+            volumes.invalidate_listing()  # somebody may have removed the file
             raise
         self.first = self._left[0] if self._left else self._end.segment
         if segment == volumes.tail.segment:
@@ -81,7 +81,7 @@ class VolumeSearch:
         if self._reading is None:
             file = volumes.files.open(volumes.policy.path(segment), writable=False)
             self._reading = file, iter(())
-            sequence = first_sequence(file.read_at(0, HEADER_BYTES), journal=volumes.journal, segment=segment)
+            sequence = decode_first_sequence(file.read_at(0, HEADER_BYTES), journal=volumes.journal, segment=segment)
             self._reading = file, iter(SegmentScan(file, journal=volumes.journal, segment=segment, sequence=sequence))
         for batch in self._reading[1]:
             last = segment == self._end.segment
@@ -99,7 +99,7 @@ class VolumeSearch:
         try:
             if frame.kind != FRAME_FRAGMENT or decode_head(payload).owner.bucket not in self._buckets:
                 return False
-            return any(self.volumes.place_of(key) != place for key, place in changes_of_frame(frame, payload))
+            return any(self.volumes.find_place(key) != place for key, place in decode_index_changes(frame, payload))
         except Corrupt:
             return True
 

@@ -61,7 +61,7 @@ class Sizes:
     repair: int
 
 
-def sizes_of(total: int, *, volume_bytes: int, allocate_bytes: int, reserve_share: float) -> Sizes:
+def compute_device_sizes(total: int, *, volume_bytes: int, allocate_bytes: int, reserve_share: float) -> Sizes:
     """Scales the sizes to a file system of `total` bytes.
 
     `volume_bytes` and `allocate_bytes` are upper limits. A `reserve_share` of 0 reserves nothing.

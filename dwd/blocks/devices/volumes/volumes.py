@@ -205,7 +205,7 @@ class Volumes:
             listing = self._listing = newest, frozenset(list_volumes(self.files, self.directory))
         return listing[1]
 
-    def forget_listing(self) -> None:
+    def invalidate_listing(self) -> None:
         self._listing = None
 
     def count_newest_dead_bytes(self) -> int:
@@ -221,7 +221,7 @@ class Volumes:
             empty_frame = Frame(kind=FRAME_TOMBSTONE, group=0, replica=0, pieces=(encode_keys([]),))
             _ = await self.submit([empty_frame], lambda _: None)
 
-    def place_of(self, key: FragmentKey) -> Place | None:
+    def find_place(self, key: FragmentKey) -> Place | None:
         """Returns the fragment's location, or None. Runs on a worker thread."""
         unflushed = self._overlay.get(key, _NOT_IN_OVERLAY)
         return self.index.find(key) if unflushed is _NOT_IN_OVERLAY else unflushed
@@ -332,8 +332,8 @@ class Volumes:
     def remove(self, segment: int) -> None:
         """Deletes a volume. Its file stays open for reads in progress."""
         self.index.shrink()  # or after a power cut the index could still expect the volume
-        self.open_files.forget(segment)
-        self.forget_listing()
+        self.open_files.evict(segment)
+        self.invalidate_listing()
         self.files.remove(self.policy.path(segment))
         self.files.sync_directory(self.directory)
 
@@ -341,12 +341,12 @@ class Volumes:
         self, key: FragmentKey, offset: int, length: int, *, cache: bool = True
     ) -> tuple[FragmentHead, memoryview]:
         """Performs `read` on a worker thread, and retries if compaction moves the fragment during the read."""
-        place = self.place_of(key)
+        place = self.find_place(key)
         for _ in range(MOVES_MAX):
             try:
                 return self._read(key, place, offset, length, cache=cache)
             except (Corrupt, StorageFailed):
-                new_place = self.place_of(key)
+                new_place = self.find_place(key)
                 if new_place == place:
                     raise
                 place = new_place

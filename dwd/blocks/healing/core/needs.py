@@ -59,7 +59,7 @@ class ClusterState:
     spared: frozenset[DeviceId] = frozenset()
     """Devices that are not counted as dead only because their nodes are in maintenance."""
 
-    def for_exposed_blocks(self) -> ClusterState:
+    def without_maintenance_exemption(self) -> ClusterState:
         """Returns a state in which maintenance does not keep a down device from counting as dead.
 
         This state applies to blocks that one more loss would make unreadable.
@@ -151,7 +151,7 @@ def assess_block(
     available = {index: device for index, device in where.items() if device not in world.down and device in nodes}
     domain = _map_failure_domains(intended, nodes, scheme.parity)
     margin = _count_tolerated_losses(available.values(), domain, scheme.data)
-    world = world.for_exposed_blocks() if margin == 0 and scheme.parity else world
+    world = world.without_maintenance_exemption() if margin == 0 and scheme.parity else world
     writable = {device for device in nodes if device not in world.down and device not in world.leaving}
     fragments = _Fragments(row=row, world=world, nodes=nodes, takers=writable, where=where)
     cause: Cause | None = None
@@ -160,7 +160,7 @@ def assess_block(
         current = where.get(index)
         if current is not None and current == home and current not in world.dead and current in nodes:
             continue
-        fragment_cause = fragments.cause(index, current, home)
+        fragment_cause = fragments.find_repair_cause(index, current, home)
         if fragment_cause is not None:
             cause = fragment_cause if cause is None else min(cause, fragment_cause, key=_ORDER.index)
             if home is not None:
@@ -211,7 +211,7 @@ class _Fragments:
     takers: Set[DeviceId]
     where: Mapping[int, DeviceId]
 
-    def cause(self, index: int, now: DeviceId | None, home: DeviceId | None) -> Cause | None:
+    def find_repair_cause(self, index: int, now: DeviceId | None, home: DeviceId | None) -> Cause | None:
         """Returns why a misplaced or lost fragment needs repair, or None if nothing can be done yet.
 
         `now` is its current device and `home` its assigned one, which is None if the layout has too few devices.

@@ -16,7 +16,7 @@ from dwd.net.rpc.server import RpcServer
 SERVICE = "dwd.blocks.v1.Pins"
 
 
-async def ask_peer(channels: Channels, node: NodeId, query: PinQuery) -> PinAnswer:
+async def query_peer_pins(channels: Channels, node: NodeId, query: PinQuery) -> PinAnswer:
     """Sends a pin query to another node, and returns its response.
 
     Raises VersionRefused if the node's release has no pins, and another DwError if the node does not respond.

@@ -71,7 +71,7 @@ def domains_of(devices: Iterable[tuple[str, Hashable]]) -> Domains:
     return Domains(zones=tuple(sorted(tuple(sorted(nodes, reverse=True)) for nodes in by_zone.values())))
 
 
-def even_domains(*, devices: int = 0, nodes: int = 0, zones: int = 0) -> Domains:
+def build_even_domains(*, devices: int = 0, nodes: int = 0, zones: int = 0) -> Domains:
     """Returns a hypothetical cluster with devices spread evenly over nodes, and nodes over zones.
 
     A count of 0 is derived from the others, assuming one device per node. Raises InvalidArgument.

@@ -89,7 +89,7 @@ class Layout:
         start = partition * self.width
         return tuple(self.devices[i].device for i in self.slots[start : start + self.width])
 
-    def slots_held(self, fragments: int) -> Mapping[DeviceId, int]:
+    def count_slots_by_device(self, fragments: int) -> Mapping[DeviceId, int]:
         """Counts each device's fragments over all partitions, for a profile with `fragments` fragments."""
         held = Counter[int]()
         for rank in range(fragments):
@@ -128,7 +128,7 @@ def encode_layout(layout: Layout) -> bytes:
     return body + _CRC.pack(zlib.crc32(body))
 
 
-def encoded_bytes(devices: Sequence[LayoutDevice], partitions: int, width: int) -> int:
+def compute_encoded_size(devices: Sequence[LayoutDevice], partitions: int, width: int) -> int:
     """Returns the encoded size of a layout with this shape."""
     places = {(d.node, d.zone, d.rack) for d in devices}
     names = sum(_PLACE.size + len(_encode_text(zone)) + len(_encode_text(rack)) for _, zone, rack in places)

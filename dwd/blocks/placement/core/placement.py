@@ -20,7 +20,7 @@ from dwd.blocks.placement.core.layout import (
     PLACEMENT_BITS,
     Layout,
     LayoutDevice,
-    encoded_bytes,
+    compute_encoded_size,
     pack_slots,
 )
 from dwd.blocks.placement.core.planner import NONE, Planner
@@ -52,7 +52,7 @@ def plan_layout(
     if not table or len(table) > DEVICES_MAX or len({d.device for d in table}) != len(table):
         raise InvalidArgument("blocks.layout_devices", "a layout needs distinct devices with positive weights")
     width = min(width, len(table))
-    partitions = partitions or partitions_for(table, width, previous.partitions if previous is not None else 0)
+    partitions = partitions or choose_partition_count(table, width, previous.partitions if previous is not None else 0)
     planner = Planner(
         table,
         partitions=partitions,
@@ -63,14 +63,14 @@ def plan_layout(
     return Layout(epoch=epoch, partitions=partitions, width=width, devices=table, slots=pack_slots(planner.run()))
 
 
-def partitions_for(table: Sequence[LayoutDevice], width: int, present: int = 0) -> int:
+def choose_partition_count(table: Sequence[LayoutDevice], width: int, present: int = 0) -> int:
     """Returns the number of partitions for a layout, which is at least `present`.
 
     The number doubles until devices average SLOTS_PER_DEVICE slots, as long as the encoded layout fits in one command.
     Raises InvalidArgument if even the minimum does not fit.
     """
     partitions = max(present, PARTITIONS_DEFAULT)
-    if encoded_bytes(table, partitions, width) > LAYOUT_BYTES_MAX:
+    if compute_encoded_size(table, partitions, width) > LAYOUT_BYTES_MAX:
         raise InvalidArgument(
             "blocks.layout_too_large",
             f"a layout with {len(table)} devices and {partitions} partitions exceeds {LAYOUT_BYTES_MAX} bytes",
@@ -79,7 +79,7 @@ def partitions_for(table: Sequence[LayoutDevice], width: int, present: int = 0) 
     while (
         partitions * min(SLOTS_FRAGMENTS, width) < SLOTS_PER_DEVICE * len(table)
         and partitions < 1 << PLACEMENT_BITS
-        and encoded_bytes(table, partitions * 2, width) <= LAYOUT_BYTES_MAX
+        and compute_encoded_size(table, partitions * 2, width) <= LAYOUT_BYTES_MAX
     ):
         partitions *= 2
     return partitions

@@ -21,7 +21,7 @@ from dwd.blocks.placement.policies import describe_conversions, predict_drain_co
 from dwd.blocks.placement.topology import DeviceHealth, layout_devices
 from dwd.cluster.decommission.core import quorum
 from dwd.cluster.decommission.core.facts import Facts, group_label
-from dwd.cluster.decommission.core.goals import broken_goals
+from dwd.cluster.decommission.core.goals import describe_broken_goals
 from dwd.cluster.decommission.core.quorum import GroupChange
 from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
 
@@ -66,8 +66,8 @@ def plan_departure(facts: Facts, node: NodeRow, *, dead: bool = False, successor
 
     If `dead`, its data is rebuilt from other nodes instead of moved. `successor` replaces it as far as possible.
     """
-    changes = quorum.group_changes(facts, node.node)
-    after = layout_without(facts, node.node, successor)
+    changes = quorum.predict_group_changes(facts, node.node)
+    after = plan_layout_without(facts, node.node, successor)
     if after is not None:
         facts = replace(facts, loads=predict_drain_conversions(facts.loads, after))
     movement = Movement(facts.layout, after, facts.loads) if facts.layout is not None and after is not None else None
@@ -77,7 +77,7 @@ def plan_departure(facts: Facts, node: NodeRow, *, dead: bool = False, successor
     refusals = [
         *quorum.list_quorum_risks(facts, changes),
         *before.describe_reductions(survivals),
-        *broken_goals(facts, after, changes),
+        *describe_broken_goals(facts, after, changes),
     ]
     if facts.held_blocks and after is None:
         refusals.append("no other device accepts data")
@@ -93,7 +93,7 @@ def plan_departure(facts: Facts, node: NodeRow, *, dead: bool = False, successor
     )
 
 
-def layout_without(facts: Facts, node: NodeId, successor: NodeRow | None = None) -> Layout | None:
+def plan_layout_without(facts: Facts, node: NodeId, successor: NodeRow | None = None) -> Layout | None:
     """Plans the layout of the devices that remain without `node`. Returns None if none remain.
 
     Devices of the successor that are not yet in the layout take the places of the departing devices, so that no other

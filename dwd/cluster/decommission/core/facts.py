@@ -11,7 +11,7 @@ from dwd.base.policy import Policy
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.movement import Load
 from dwd.blocks.placement.topology import DeviceView
-from dwd.meta.core.absences import AbsenceKind, absences
+from dwd.meta.core.absences import AbsenceKind, list_absences
 from dwd.meta.core.control.lookup import node_name
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness
@@ -85,7 +85,7 @@ class Facts:
 
     def list_failed_over(self) -> frozenset[NodeId]:
         """Returns the failed-over nodes that are still up. They may be shut down at any moment."""
-        return self.filter_up(absences(self.topology, AbsenceKind.FAILOVER))
+        return self.filter_up(list_absences(self.topology, AbsenceKind.FAILOVER))
 
     def filter_up(self, nodes: Collection[NodeId]) -> frozenset[NodeId]:
         """Returns those of `nodes` that are up."""

@@ -24,7 +24,7 @@ def node_domain(row: NodeRow, level: Goal) -> Hashable:
     return zone if level is Goal.ZONE else (zone, rack) if level is Goal.RACK else row.node
 
 
-def broken_goals(facts: Facts, after: Layout | None, changes: Collection[GroupChange]) -> Iterator[str]:
+def describe_broken_goals(facts: Facts, after: Layout | None, changes: Collection[GroupChange]) -> Iterator[str]:
     """Yields a sentence for each survival goal that the departure would break, for existing or new data."""
     rows = {row.node: row for row in facts.topology.nodes}
     for policy, bucket in facts.goals.items():
@@ -40,7 +40,9 @@ def broken_goals(facts: Facts, after: Layout | None, changes: Collection[GroupCh
             yield f"{_describe_goal(bucket, goal)} the quorum of {name} would not"
 
 
-def goals_lost(policies: Mapping[Policy, str], topology: Topology, before: Layout, after: Layout) -> Iterator[str]:
+def describe_lost_goals(
+    policies: Mapping[Policy, str], topology: Topology, before: Layout, after: Layout
+) -> Iterator[str]:
     """Yields a sentence for each survival goal that `before` meets and `after` does not.
 
     `policies` maps each policy to one of its buckets.

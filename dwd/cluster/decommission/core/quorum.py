@@ -11,7 +11,7 @@ from dwd.base.units import counted, first_few
 from dwd.cluster.decommission.core.facts import Facts, GroupFacts
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import NodeStanding
-from dwd.meta.core.membership import LOSSES_DEFAULT, compute_target_members, pin_of
+from dwd.meta.core.membership import LOSSES_DEFAULT, compute_target_members, find_pinned_members
 
 
 @frozen
@@ -33,7 +33,7 @@ class GroupChange:
     survived_after: int
 
 
-def group_changes(facts: Facts, node: NodeId) -> tuple[GroupChange, ...]:
+def predict_group_changes(facts: Facts, node: NodeId) -> tuple[GroupChange, ...]:
     """Returns how each group of which `node` is a member would change if the node were drained."""
     present = _with_standing(facts.topology, node, NodeStanding.ACTIVE)
     drained = _with_standing(facts.topology, node, NodeStanding.DRAINING)
@@ -56,8 +56,8 @@ def _predict_change(facts: Facts, present: Topology, drained: Topology, group: G
     current voters' and the target voters'.
     """
     before = group.voters
-    ideal = frozenset(compute_target_members(present, group.group, group.configuration).voting)
-    after = frozenset(compute_target_members(drained, group.group, group.configuration).voting)
+    ideal = frozenset(compute_target_members(present, group.group, group.configuration).voting_nodes)
+    after = frozenset(compute_target_members(drained, group.group, group.configuration).voting_nodes)
     return GroupChange(
         group=group.group,
         name=group.name,
@@ -112,7 +112,7 @@ def list_quorum_risks(facts: Facts, changes: Collection[GroupChange]) -> tuple[s
 
 def list_pinned_groups(facts: Facts, node: NodeId) -> tuple[str, ...]:
     """Returns the groups in which an operator pinned this node as a member. Pinned members never move automatically."""
-    pins = ((group.name, pin_of(facts.topology, group.group)) for group in facts.groups)
+    pins = ((group.name, find_pinned_members(facts.topology, group.group)) for group in facts.groups)
     return tuple(name for name, pin in pins if pin is not None and node in pin.roles)
 
 

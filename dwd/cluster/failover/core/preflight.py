@@ -27,7 +27,7 @@ from dwd.cluster.decommission.core.quorum import format_group_names
 from dwd.cluster.failover.core.successors import eligible_nodes, successors
 from dwd.cluster.survival.core.loss_analysis import Cost, LossAnalysis
 from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
-from dwd.meta.core.absences import AbsenceKind, absences
+from dwd.meta.core.absences import AbsenceKind, list_absences
 from dwd.meta.core.control.lookup import node_name
 
 
@@ -46,9 +46,11 @@ class Preflight:
     blockers: tuple[str, ...]
 
 
-def preflight(picture: SurvivalSnapshot, going: Collection[NodeId], policies: Mapping[Policy, str]) -> Preflight:
+def run_preflight_checks(
+    picture: SurvivalSnapshot, going: Collection[NodeId], policies: Mapping[Policy, str]
+) -> Preflight:
     """Checks that the nodes in `going` can be shut down. `policies` maps each policy in use to one of its buckets."""
-    off = {*going, *absences(picture.topology, AbsenceKind.FAILOVER)}
+    off = {*going, *list_absences(picture.topology, AbsenceKind.FAILOVER)}
     analysis = LossAnalysis(picture, without=off)
     cost = analysis.compute_current_margin()
     free_bytes = {
@@ -79,7 +81,7 @@ def _list_blockers(analysis: LossAnalysis, cost: Cost, going: Collection[NodeId]
         yield "no node would be left to serve clients"
         return
     if cost.stopped:
-        before = set(absences(snapshot.topology, AbsenceKind.FAILOVER)).difference(going)
+        before = set(list_absences(snapshot.topology, AbsenceKind.FAILOVER)).difference(going)
         names = first_few(sorted(node_name(snapshot.topology, node) for node in before))
         yield f"{_format_groups(cost.stopped)} would have no quorum" + (
             f" (already failed over: {names})" if before else ""

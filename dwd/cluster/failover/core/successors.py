@@ -6,7 +6,7 @@ from collections.abc import Collection, Sequence
 
 from dwd.base.ids import NodeId
 from dwd.cluster.decommission.core.facts import GroupFacts
-from dwd.meta.core.absences import AbsenceKind, absences
+from dwd.meta.core.absences import AbsenceKind, list_absences
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness, NodeStanding
 from dwd.meta.core.leaderships import Leading, LedGroup, Move, plan_moves
@@ -19,7 +19,7 @@ MOVES_MAX = 64
 def eligible_nodes(topology: Topology) -> frozenset[NodeId]:
     """Returns the nodes that may lead groups. Nodes that recently handed over leadership count, as a last resort."""
     active = (row for row in topology.nodes if row.standing is NodeStanding.ACTIVE and row.liveness is Liveness.UP)
-    return frozenset(row.node for row in active).difference(absences(topology, AbsenceKind.FAILOVER))
+    return frozenset(row.node for row in active).difference(list_absences(topology, AbsenceKind.FAILOVER))
 
 
 def successors(group: GroupFacts, takers: Collection[NodeId]) -> dict[NodeId, int]:

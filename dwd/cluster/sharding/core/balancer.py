@@ -142,7 +142,7 @@ class ShardBalancer:
                 continue
             if b"\0" not in right.start or left.objects + right.objects > MERGED_OBJECTS_MAX:
                 continue
-            if sum(watch.forecaster.peak_of_day() for watch in watches) >= cold:
+            if sum(watch.forecaster.predict_daily_peak() for watch in watches) >= cold:
                 continue
             return Decision(
                 shard=left.group,
@@ -198,7 +198,7 @@ def _apply_limits(proposal: Decision, state: Situation) -> Decision:
         return proposal.with_remark(f"the minimum gap after the last change ends in {format_duration(left)}", Hold.GAP)
     budget = daily_budget(sum(shard.objects for shard in state.shards), rules.budget_share)
     keys = counted(proposal.keys, "key", commas=True)
-    spending = f"moves about {keys}; {ledger.spent(state.now_ms):,} of the daily budget of {budget:,} used"
+    spending = f"moves about {keys}; {ledger.count_moved_keys(state.now_ms):,} of the daily budget of {budget:,} used"
     if not ledger.allows(proposal.keys, budget, state.now_ms):
         return proposal.with_remark(spending, Hold.BUDGET)
     return proposal.with_remark(spending, Hold.DRY_RUN if rules.dry_run else None)
@@ -218,7 +218,7 @@ def _inherit_seasons(former: Sequence[Watch], shard: ShardFacts) -> Seasons:
     if not former:
         return Seasons()
     index = bisect_right(former, shard.start, key=lambda watch: watch.start) - 1
-    return former[index].forecaster.seasons.for_other_shard()
+    return former[index].forecaster.seasons.without_base_level()
 
 
 def _describe_load(holding: Holding) -> str:

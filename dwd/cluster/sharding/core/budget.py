@@ -30,7 +30,7 @@ class ChangeBudget:
     changed_unix_ms: int = 0
     hours: tuple[Spending, ...] = ()
 
-    def spent(self, now_ms: int) -> int:
+    def count_moved_keys(self, now_ms: int) -> int:
         """Returns the keys moved within 24 hours."""
         return sum(hour.keys for hour in self._list_recent(now_ms))
 
@@ -42,7 +42,7 @@ class ChangeBudget:
 
         The day's first change is always allowed, or a cluster's only shard could never be split.
         """
-        spent = self.spent(now_ms)
+        spent = self.count_moved_keys(now_ms)
         return not spent or spent + keys <= budget
 
     def with_charge(self, keys: int, now_ms: int, *, begins_gap: bool) -> ChangeBudget:

@@ -72,7 +72,7 @@ class Seasons:
         """Whether there is a daily pattern worth saving. An idle shard has none."""
         return any(self.daily)
 
-    def for_other_shard(self) -> Seasons:
+    def without_base_level(self) -> Seasons:
         """Returns the same patterns without the base level, for a shard with a different share of the load."""
         return replace(self, base=None)
 
@@ -144,7 +144,7 @@ class Forecaster:
             return None  # a trend is highest at one of its ends; this spares most shards the search
         return next((windows for windows in range(1, HORIZON + 1) if self.forecast(windows) >= limit), None)
 
-    def peak_of_day(self) -> float:
+    def predict_daily_peak(self) -> float:
         """Returns the highest load that the seasons expect within 24 hours."""
         slot = self._unix_ms // SLOT_MS
         return max(self.seasons.predict_load(slot + later) or 0.0 for later in range(SLOTS_A_DAY))

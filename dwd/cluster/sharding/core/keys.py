@@ -69,7 +69,7 @@ class Median:
     """The hottest key has at least this share of the operations."""
 
 
-def key_load(recent: LoadSketch, recent_seconds: float, earlier: LoadSketch, earlier_seconds: float) -> KeyLoad:
+def compute_key_load(recent: LoadSketch, recent_seconds: float, earlier: LoadSketch, earlier_seconds: float) -> KeyLoad:
     """Converts per-key counts to rates, so that the loads of replicas with different window lengths can be summed."""
     hot = [
         HotKey(key=key.encode(), operations=count / recent_seconds, error=error / recent_seconds)

@@ -17,10 +17,10 @@ from itertools import islice
 from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, NodeId, stamp_ms
 from dwd.cluster.sharding.core.facts import ShardFacts
-from dwd.meta.core.absences import AbsenceKind, absences
+from dwd.meta.core.absences import AbsenceKind, list_absences
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Domain, Liveness, NodeStanding
-from dwd.meta.core.membership import compute_target_members, pin_of
+from dwd.meta.core.membership import compute_target_members, find_pinned_members
 
 GAP = 2
 """The minimum difference in replica counts that causes a move. At 1, a replica would move back and forth."""
@@ -59,7 +59,7 @@ def next_move(
     failed over.
     """
     nodes = _Nodes(topology, shards)
-    notices = (absence for kind in AbsenceKind for absence in absences(topology, kind).values())
+    notices = (absence for kind in AbsenceKind for absence in list_absences(topology, kind).values())
     away = {absence.node for absence in notices if absence.is_active(up_before_ms)}
     targets = [
         taker for taker in nodes.takers if nodes.up_since_ms[taker.node] <= up_before_ms and taker.node not in away
@@ -75,10 +75,12 @@ def next_move(
     return None
 
 
-def best_target(topology: Topology, shards: Sequence[ShardFacts], shard: ShardFacts, source: NodeId) -> NodeId | None:
+def choose_move_target(
+    topology: Topology, shards: Sequence[ShardFacts], shard: ShardFacts, source: NodeId
+) -> NodeId | None:
     """Returns the emptiest node that could take the replica, preferring nodes that automatic placement would keep."""
     takers = sorted(_Nodes(topology, shards).takers, key=lambda taker: (taker.replicas, taker.node))
-    off = absences(topology, AbsenceKind.FAILOVER)
+    off = list_absences(topology, AbsenceKind.FAILOVER)
     free = [taker.node for taker in takers if taker.node not in off and shard.members.find_on_node(taker.node) is None]
     return next((node for node in free if is_move_stable(topology, shard, source, node)), free[0] if free else None)
 
@@ -87,7 +89,7 @@ def is_move_stable(topology: Topology, shard: ShardFacts, source: NodeId, target
     """Returns whether the cluster would leave the voters as they are after this move. Raises Corrupt."""
     members = tuple(replace(voter, node=target) if voter.node == source else voter for voter in shard.members.voters())
     after = replace(shard.members, members=members)
-    return set(compute_target_members(topology, shard.group, after).voting) == {voter.node for voter in members}
+    return set(compute_target_members(topology, shard.group, after).voting_nodes) == {voter.node for voter in members}
 
 
 def _compute_replica_load(shard: ShardFacts) -> float:
@@ -133,7 +135,7 @@ class _Nodes:
             return False
         others = [self._domains[node] for node in priorities if node != source]
         as_spread = _count_neighbors(self._domains[target], others) <= _count_neighbors(self._domains[source], others)
-        return as_spread and pin_of(self._topology, shard.group) is None
+        return as_spread and find_pinned_members(self._topology, shard.group) is None
 
     def propose_count_moves(self, targets: Sequence[Holding]) -> Iterator[Move]:
         """Yields moves from full nodes to empty ones. The replica that best evens out their load comes first."""

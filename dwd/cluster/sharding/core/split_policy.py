@@ -45,7 +45,7 @@ def plan_shard_split(shard: ShardFacts, watch: Watch, keys: KeyLoad, rules: Rule
     return split
 
 
-def describe(median: Median) -> str:
+def describe_load_spread(median: Median) -> str:
     """Describes how the load is distributed over the keys, and what that means for a split."""
     match median.spread:
         case Spread.IDLE:
@@ -65,7 +65,7 @@ def _split_by_load(split: Decision, median: Median, share: float) -> Decision:
     if median.spread is Spread.SINGLE_KEY and median.key and share * (1 - median.hottest_share) >= 1:
         split = split.with_remark(f"the other keys are above the limit even without {key_text(median.hottest)}")
     else:
-        split = split.with_remark(describe(median), holds.get(median.spread))
+        split = split.with_remark(describe_load_spread(median), holds.get(median.spread))
     if split.held:
         return split
     return replace(split, arguments={**split.arguments, "at": median.key.hex()}, aim=f"split at {key_text(median.key)}")
@@ -82,7 +82,7 @@ def _split_by_forecast(split: Decision, watch: Watch, median: Median, rules: Rul
     if not forecaster.is_accurate:
         return split.with_remark(remark, Hold.FORECAST_ERROR)
     if median.spread is Spread.IDLE:
-        return _split_at_key_median(split.with_remark(remark).with_remark(describe(median)))
+        return _split_at_key_median(split.with_remark(remark).with_remark(describe_load_spread(median)))
     return _split_by_load(split.with_remark(remark), median, forecaster.forecast(HORIZON) / limit)
 
 

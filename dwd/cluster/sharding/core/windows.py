@@ -10,7 +10,7 @@ from dataclasses import field
 
 from dwd.base.frozen import frozen
 from dwd.cluster.sharding.core.facts import Load
-from dwd.cluster.sharding.core.keys import KeyLoad, key_load, sum_key_loads
+from dwd.cluster.sharding.core.keys import KeyLoad, compute_key_load, sum_key_loads
 from dwd.meta.core.load_sketch import LoadSketch, Traffic
 
 FADE = 0.5
@@ -54,7 +54,7 @@ class Windows:
             return Load(reads=reads, processor=reading)
         return Load(reads=reads, writes=writes, log_bytes=log_bytes, processor=reading + writing)
 
-    def keys(self, now: float, *, with_writes: bool) -> KeyLoad:
+    def load_by_key(self, now: float, *, with_writes: bool) -> KeyLoad:
         """Returns the load by key over the previous and the current window."""
         seconds = max(self._last.seconds + now - self._began, SECONDS_MIN)
         windows = (self._running, self._last.traffic, self._earlier.traffic)
@@ -67,7 +67,7 @@ class Windows:
             recent = LoadSketch()
             recent.merge_from(last)
             recent.merge_from(running)
-            parts.append(key_load(recent, seconds, earlier, max(self._earlier.seconds, SECONDS_MIN)))
+            parts.append(compute_key_load(recent, seconds, earlier, max(self._earlier.seconds, SECONDS_MIN)))
         return sum_key_loads(parts)
 
     def _compute_sums(self, now: float, length: float) -> list[float]:

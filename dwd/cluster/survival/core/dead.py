@@ -9,7 +9,7 @@ from dwd.base.ids import job_name, stamp_ms
 from dwd.base.settings.declaration import Setting
 from dwd.base.settings.kinds import SWITCH, Duration
 from dwd.base.units import DAY_SECONDS, format_time
-from dwd.meta.core.absences import FAILOVER_JOBS, AbsenceKind, absences
+from dwd.meta.core.absences import FAILOVER_JOBS, AbsenceKind, list_absences
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
@@ -54,7 +54,7 @@ class DeadNode:
 def dead_nodes(topology: Topology, live: Sequence[JobRow], now_ms: int) -> list[DeadNode]:
     """Returns the nodes that are down, in the order in which their grace ends."""
     down = [row for row in topology.nodes if row.liveness is Liveness.DOWN]
-    maintenance, failovers = (absences(topology, kind) for kind in (AbsenceKind.MAINTENANCE, AbsenceKind.FAILOVER))
+    maintenance, failovers = (list_absences(topology, kind) for kind in (AbsenceKind.MAINTENANCE, AbsenceKind.FAILOVER))
     cluster_blocker, dead = _find_cluster_blocker(topology, down, live), []
     for row in down:
         spared_ms = (maintenance[row.node].until_ms or 0) if row.node in maintenance else 0

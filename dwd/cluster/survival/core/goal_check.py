@@ -18,7 +18,7 @@ from dwd.cluster.survival.core.goals import BucketGoal, GoalChecker
 from dwd.cluster.survival.core.snapshot import BlockCounts, SurvivalSnapshot
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness
-from dwd.meta.core.membership import compute_target_members, pin_of
+from dwd.meta.core.membership import compute_target_members, find_pinned_members
 from dwd.raft.core.types import Configuration, Member, MemberRole
 
 _UNPINNED = GroupId(-1)
@@ -32,7 +32,9 @@ def require_achievable(
     all_up = replace(topology, nodes=tuple(replace(row, liveness=Liveness.UP) for row in topology.nodes))
     usual = _build_desired_group(all_up, _UNPINNED)
     groups = (
-        replace(usual, group=group) if pin_of(all_up, group) is None else _build_desired_group(all_up, group)
+        replace(usual, group=group)
+        if find_pinned_members(all_up, group) is None
+        else _build_desired_group(all_up, group)
         for group in {CONTROL_GROUP, *(group for aim in aims for group in aim.shards)}
     )
     checker = GoalChecker(
@@ -58,6 +60,6 @@ def _build_desired_group(topology: Topology, group: GroupId) -> GroupFacts:
     aim = compute_target_members(topology, group, Configuration(members=()))
     members = tuple(
         Member(node=node, replica=ReplicaId(place), role=MemberRole.VOTER if node in aim.voters else MemberRole.WITNESS)
-        for place, node in enumerate(aim.voting, 1)
+        for place, node in enumerate(aim.voting_nodes, 1)
     )
     return GroupFacts(group=group, leader=NodeId(0), configuration=Configuration(members=members), working=frozenset())

@@ -64,7 +64,7 @@ class SurvivalSnapshot:
         return tuple(layout for layout in self.in_use if len(layout.devices) >= scheme.fragments) or self.in_use
 
 
-def block_counts_of(holdings: Iterable[Holding], silent: Iterable[GroupId] = ()) -> BlockCounts:
+def sum_block_counts(holdings: Iterable[Holding], silent: Iterable[GroupId] = ()) -> BlockCounts:
     """Sums the shards' counts. Blocks in remote tiers are on no local device, and are omitted."""
     blocks, astray = Counter[Profile](), 0
     for holding in holdings:

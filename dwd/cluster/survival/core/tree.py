@@ -11,7 +11,7 @@ from dwd.base.policy import Goal
 from dwd.base.units import natural_sort_key
 from dwd.cluster.survival.core.loss_analysis import Cost, LossAnalysis
 from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
-from dwd.meta.core.absences import Absence, AbsenceKind, absences
+from dwd.meta.core.absences import Absence, AbsenceKind, list_absences
 from dwd.meta.core.control.rows import DeviceRow, DeviceState, Liveness, NodeRow, NodeStanding
 
 T = TypeVar("T")
@@ -46,7 +46,7 @@ def build_domain_tree(picture: SurvivalSnapshot) -> Branch:
     """Builds the region's tree of failure domains. A zone without named racks has its nodes as children."""
     topology = picture.topology
     builder = _TreeBuilder(picture)
-    zones = [builder.zone(name, rows) for name, rows in _group_by(topology.nodes, lambda row: row.domain.zone)]
+    zones = [builder.build_zone(name, rows) for name, rows in _group_by(topology.nodes, lambda row: row.domain.zone)]
     cluster = topology.cluster.name if topology.cluster else ""
     name = next((row.domain.region for row in topology.nodes if row.domain.region), cluster)
     return _build_parent(
@@ -68,14 +68,14 @@ def _notes(row: NodeRow, maintenance: Absence | None, failover: Absence | None, 
 class _TreeBuilder:
     def __init__(self, picture: SurvivalSnapshot) -> None:
         self._snapshot, self._analysis = picture, LossAnalysis(picture)
-        self._maintenance = absences(picture.topology, AbsenceKind.MAINTENANCE)
-        self._failovers = absences(picture.topology, AbsenceKind.FAILOVER)
+        self._maintenance = list_absences(picture.topology, AbsenceKind.MAINTENANCE)
+        self._failovers = list_absences(picture.topology, AbsenceKind.FAILOVER)
         self._devices: dict[NodeId, list[DeviceRow]] = {}
         for row in picture.topology.devices:
             if row.state not in _GONE:
                 self._devices.setdefault(row.node, []).append(row)
 
-    def zone(self, name: str, rows: Sequence[NodeRow]) -> Branch:
+    def build_zone(self, name: str, rows: Sequence[NodeRow]) -> Branch:
         racks = _group_by(rows, lambda row: row.domain.rack)
         if any(rack for rack, _ in racks):
             children = [

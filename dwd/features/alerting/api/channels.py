@@ -22,7 +22,7 @@ from dwd.features.alerting.channels.core.vendors import opsgenie
 from dwd.features.alerting.channels.sender import deliver, post
 from dwd.features.alerting.channels.store import CHANNELS_MAX, ChannelStore
 from dwd.features.alerting.core.rule import Rule, Severity
-from dwd.features.alerting.core.typed_matchers import checked_matchers
+from dwd.features.alerting.core.typed_matchers import parse_alert_matchers
 from dwd.features.alerting.wiring import alert_service
 from dwd.features.context import FeatureContext
 from dwd.meta.core.control.events.commands import RecordEvent
@@ -76,7 +76,7 @@ class AlertChannelsServicer(alert_channels_pb2_grpc.AlertChannelsServicer):
         names = dict.fromkeys(request.names) or [channel.name for channel in await self._store.all()]
         channels = [await self._store.open(name) for name in names]
         topology = self._context.meta.view.topology()
-        trigger = trial_alert(
+        trigger = make_test_alert(
             key=f"dwd-test-{hex_id(self._context.meta.random_id())}",
             cluster=topology.cluster.name if topology.cluster else "",
             severity=severities[0],
@@ -121,7 +121,7 @@ def _parse_channel(request: pb.AddAlertChannelRequest, rules: Mapping[str, Rule]
         kind=parse_kind(request.kind),
         endpoint=request.endpoint,
         severities=parse_severities(request.severities),
-        matchers=checked_matchers(request.matchers, rules),
+        matchers=parse_alert_matchers(request.matchers, rules),
         reports=request.reports,
         networks=tuple(request.networks),
         authority=request.authority,
@@ -164,7 +164,7 @@ def _to_message(channel: Channel) -> pb.AlertChannel:
     )
 
 
-def trial_alert(*, key: str, cluster: str, severity: Severity, by: str, now_unix_ms: int) -> Notification:
+def make_test_alert(*, key: str, cluster: str, severity: Severity, by: str, now_unix_ms: int) -> Notification:
     """Returns the notification that opens a test alert. `key` must be new, so that it merges with no incident."""
     return Notification(
         action=Action.TRIGGER,
@@ -187,7 +187,7 @@ async def try_channel(
     if not channel.genie.heartbeat:
         return await alert
     outcome, ping = await asyncio.gather(
-        alert, post(channel, secrets, opsgenie.heartbeat(channel, secrets), clock=clock)
+        alert, post(channel, secrets, opsgenie.build_heartbeat_request(channel, secrets), clock=clock)
     )
     if isinstance(outcome, Delivered) and not isinstance(ping, Delivered):
         return replace(ping, reason=f"the test was delivered, but the heartbeat ping failed: {ping.reason}")

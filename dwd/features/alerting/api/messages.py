@@ -107,7 +107,7 @@ def _alert_info(snapshot: AlertSnapshot, alert: Alert, dedup_key: str) -> pb.Ale
         labels=dict(alert.labels),
         severity=alert.severity.name.lower(),
         state=alert.state.value,
-        summary=events.summary(alert, snapshot.config.rules),
+        summary=events.summarize_alert(alert, snapshot.config.rules),
         explanation=alert.explanation,
         value=alert.value,
         command=rule.command_of(alert.labels) if rule else "",

@@ -12,7 +12,7 @@ from dwd.base.ids import CONTROL_GROUP
 from dwd.base.work import collect
 from dwd.features.alerting.api.messages import PIECE, alert_infos, delivery_info, rule_info, times_info
 from dwd.features.alerting.core.matchers import all_match
-from dwd.features.alerting.core.typed_matchers import checked_matchers
+from dwd.features.alerting.core.typed_matchers import parse_alert_matchers
 from dwd.features.alerting.engine.core import incidents, policies
 from dwd.features.alerting.engine.core.overrides import rule_named
 from dwd.features.alerting.engine.core.response import ResponseTimes
@@ -31,7 +31,7 @@ HISTORY_DEFAULT = 100
 
 
 async def list_alerts(service: AlertService, request: pb.ListAlertsRequest) -> pb.ListAlertsReply:
-    matchers = checked_matchers(request.matchers, service.config().rules)
+    matchers = parse_alert_matchers(request.matchers, service.config().rules)
     limit, snapshot = _resolve_limit(request.limit, PAGE_MAX), await service.snapshot()
     matches = await run_in_steps(collect((all_match(matchers, alert.all_labels()) for alert in snapshot.alerts), PIECE))
     chosen = [alert for alert, is_match in zip(snapshot.alerts, matches, strict=True) if is_match]
@@ -46,7 +46,7 @@ async def list_alerts(service: AlertService, request: pb.ListAlertsRequest) -> p
     )
 
 
-async def worst_alerts(service: AlertService, most: int) -> list[pb.AlertInfo]:
+async def list_worst_alerts(service: AlertService, most: int) -> list[pb.AlertInfo]:
     """Returns the alerts that have fired, according to the local replica."""
     snapshot = await service.snapshot(nearby=True)
     return await run_in_steps(
@@ -88,7 +88,7 @@ async def get_alert(service: AlertService, name: str) -> pb.GetAlertReply:
 
 
 async def list_history(service: AlertService, request: pb.ListAlertHistoryRequest) -> pb.ListAlertHistoryReply:
-    matchers, snapshot = checked_matchers(request.matchers, service.config().rules), await service.snapshot()
+    matchers, snapshot = parse_alert_matchers(request.matchers, service.config().rules), await service.snapshot()
     latest: deque[Alert] = deque(maxlen=_resolve_limit(request.limit, HISTORY_DEFAULT))
     totals, by_rule = ResponseTimes(), defaultdict[str, ResponseTimes](ResponseTimes)
     async for alert in service.store.history(nearby=snapshot.stale):

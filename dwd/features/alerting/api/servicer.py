@@ -16,7 +16,7 @@ from dwd.base.work import collect
 from dwd.features.alerting.api import queries
 from dwd.features.alerting.api.messages import alert_infos, escalation_info, rule_info, silence_info
 from dwd.features.alerting.core.rule import Severity
-from dwd.features.alerting.core.typed_matchers import checked_matchers, normalize_label
+from dwd.features.alerting.core.typed_matchers import normalize_label, parse_alert_matchers
 from dwd.features.alerting.engine.core import outbox, overrides, policies, silences, states
 from dwd.features.alerting.engine.core.engine_state import Draft
 from dwd.features.alerting.engine.core.values import Alert, Policy, RuleOverride, Silence, Step
@@ -68,7 +68,7 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
         def add(draft: Draft) -> Silence:
             starts = request.starts_unix_ms or draft.unix_ms
             requested = Silence(
-                matchers=checked_matchers(request.matchers, self._service.config().rules),
+                matchers=parse_alert_matchers(request.matchers, self._service.config().rules),
                 author=_get_caller_name(context),
                 comment=request.comment,
                 starts_unix_ms=starts,
@@ -100,7 +100,9 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
             clear_seconds=request.resolve_seconds if request.HasField("resolve_seconds") else None,
             threshold=request.threshold if request.HasField("threshold") else None,
         )
-        await self._service.store.change(lambda draft: overrides.tune(draft, rule, change, reset=request.reset))
+        await self._service.store.change(
+            lambda draft: overrides.set_rule_override(draft, rule, change, reset=request.reset)
+        )
         return rule_info(self._get_last_snapshot(), rule)
 
     async def ListEscalations(self, request: pb.ListEscalationsRequest, context: Context) -> pb.ListEscalationsReply:
@@ -110,7 +112,7 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
     async def SetEscalation(self, request: pb.EscalationInfo, context: Context) -> pb.EscalationInfo:
         policy = Policy(
             name=request.name,
-            matchers=checked_matchers(request.matchers, self._service.config().rules),
+            matchers=parse_alert_matchers(request.matchers, self._service.config().rules),
             steps=tuple(
                 Step(after_seconds=step.after_seconds, channels=tuple(step.channels)) for step in request.steps
             ),

@@ -38,7 +38,7 @@ class HeartbeatWorker:
 
     async def _ping(self, name: str) -> Outcome:
         channel, secrets = self._store.decrypt_cached(name)
-        return await post(channel, secrets, opsgenie.heartbeat(channel, secrets), clock=self._clock)
+        return await post(channel, secrets, opsgenie.build_heartbeat_request(channel, secrets), clock=self._clock)
 
 
 def workers(context: FeatureContext) -> tuple[HeartbeatWorker]:

@@ -12,7 +12,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import DwError, InvariantViolation, PermissionDenied
 from dwd.base.version import VERSION
 from dwd.features.alerting.channels.core.channel import Channel, Kind, Secrets
-from dwd.features.alerting.channels.core.exchange import ANSWER_BYTES_MAX, Answer, Request, outcome_of
+from dwd.features.alerting.channels.core.exchange import ANSWER_BYTES_MAX, Answer, Request, classify_response
 from dwd.features.alerting.channels.core.notification import Notification, Outcome, Refused, Retry
 from dwd.features.alerting.channels.core.vendors import discord, opsgenie, pagerduty, slack, teams, webhook
 from dwd.features.alerting.channels.ports import SEND_SECONDS
@@ -87,7 +87,7 @@ async def post(
         if not status:
             return _classify_error(error)
     answer = Answer(status=status, retry_after=retry_after, body=bytes(body))
-    return outcome_of(request, answer, secrets, clock.unix_ms())
+    return classify_response(request, answer, secrets, clock.unix_ms())
 
 
 def egress_policy_of(channel: Channel) -> EgressPolicy:

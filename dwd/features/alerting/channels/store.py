@@ -89,7 +89,7 @@ class ChannelStore:
     def _opened(self, name: str, kept: Kept[Channel] | None) -> tuple[Channel, Secrets]:
         if kept is None:
             raise _make_not_found(name)
-        return kept.value, from_json(Secrets, self._records.secret(kept))
+        return kept.value, from_json(Secrets, self._records.decrypt_secret(kept))
 
 
 def _make_not_found(name: str) -> NotFound:

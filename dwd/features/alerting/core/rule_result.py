@@ -23,5 +23,5 @@ class RuleResult:
         """Why some instances could not be evaluated, or an empty string if all were."""
         return "; ".join(dict.fromkeys(doubt.reason for doubt in self.findings.doubts))
 
-    def verdict(self, labels: Labels) -> ConditionState:
-        return self.findings.verdict(labels)
+    def state_for(self, labels: Labels) -> ConditionState:
+        return self.findings.state_for(labels)

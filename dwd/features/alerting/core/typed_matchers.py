@@ -17,7 +17,7 @@ _NAMES = frozenset({"node", "region", "channel"})
 _QUOTED = re.compile(r"""(["'])(.*)\1""")
 
 
-def checked_matchers(texts: Iterable[str], rules: Mapping[str, Rule]) -> tuple[Matcher, ...]:
+def parse_alert_matchers(texts: Iterable[str], rules: Mapping[str, Rule]) -> tuple[Matcher, ...]:
     """Parses the matchers, and normalizes their spelling. Raises InvalidArgument alert.matcher."""
     matchers = tuple(_normalize(matcher, rules) for matcher in parse_matchers(texts))
     for matcher in matchers:

@@ -68,7 +68,7 @@ class NotificationDispatcher:
         if error is not None:
             raise error
         stored = await self._store.read(nearby=True)
-        for channel, (_, wait_ms) in outbox.next_of_each_channel(stored, tenure.steady_ms()).items():
+        for channel, (_, wait_ms) in outbox.find_next_deliveries(stored, tenure.steady_ms()).items():
             if channel in self._busy or not tenure.is_current(stored.head):
                 continue
             if wait_ms:
@@ -90,10 +90,10 @@ class NotificationDispatcher:
     async def _deliver_next(self, channel: str, tenure: Tenure) -> None:
         """Sends a channel's next delivery. It reads from the quorum first, so that a deposed leader sends nothing."""
         stored = await self._store.read()
-        delivery, wait_ms = outbox.next_of_each_channel(stored, tenure.steady_ms()).get(channel, (None, 0))
+        delivery, wait_ms = outbox.find_next_deliveries(stored, tenure.steady_ms()).get(channel, (None, 0))
         if delivery is None or wait_ms or not tenure.is_current(stored.head):
             return
-        if (message := await self._store.message(delivery.message)) is None:
+        if (message := await self._store.read_message(delivery.message)) is None:
             return
         outcome: Outcome = Delivered()
         if self._accepted.get(channel) != delivery.number:

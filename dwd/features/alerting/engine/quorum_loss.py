@@ -135,7 +135,7 @@ class QuorumLossNotifier:
             return Progress.IDLE
         self._led_at, self._was_led = self._clock.monotonic(), True
         if (current := self.outage) is not None and not self._in_flight:  # the resolution comes after every trigger
-            await self._store.change(lambda draft: outage.end(draft, self._config(), current))
+            await self._store.change(lambda draft: outage.end_outage(draft, self._config(), current))
             self.outage, self._sending = None, _Sending()
             await self._outage_file.keep(None)
         return Progress.IDLE
@@ -197,7 +197,7 @@ class QuorumLossNotifier:
 
     async def _send_trigger(self, current: Outage, config: AlertContext, channel: str) -> None:
         """Sends the trigger. Failures are retried throughout the outage, because there is no dead-letter queue."""
-        message = outage.message(current, config, Action.TRIGGER, self._clock.unix_ms())
+        message = outage.build_outage_notification(current, config, Action.TRIGGER, self._clock.unix_ms())
         outcome = await send(self._channels, channel, message)
         if isinstance(outcome, Delivered):
             self._sending.delivered[channel] = self._clock.monotonic()

@@ -14,7 +14,7 @@ from dwd.features.alerting.engine.core.engine_state import EngineState
 from dwd.features.alerting.engine.core.incidents import AlertContext
 from dwd.features.alerting.engine.core.overrides import effective_rules
 from dwd.features.alerting.engine.core.silences import Muter
-from dwd.features.alerting.engine.core.values import Alert, Incident, State, number_of
+from dwd.features.alerting.engine.core.values import Alert, Incident, State, parse_prefixed_id
 from dwd.features.alerting.engine.evaluation import Evaluation
 from dwd.features.alerting.engine.quorum_loss import Quorum, QuorumLossNotifier
 from dwd.features.alerting.engine.store import EngineStore
@@ -88,7 +88,7 @@ class AlertService:
 
         Raises NotFound, InvalidArgument.
         """
-        number = None if name in snapshot.config.rules else number_of(name, "a", "an alert ID or rule name")
+        number = None if name in snapshot.config.rules else parse_prefixed_id(name, "a", "an alert ID or rule name")
         for alert in snapshot.alerts:
             if name in {alert.name, alert.rule}:
                 return alert

@@ -144,7 +144,7 @@ class EngineStore:
                 raise
             raise Busy("alert.contended", "too many concurrent changes to alerts", hint="retry the command") from None
 
-    async def message(self, number: int) -> Notification | None:
+    async def read_message(self, number: int) -> Notification | None:
         """Returns a stored message, or None once it has no deliveries left."""
         row = await _find(self._make_reader(nearby=False), MESSAGES + zero_padded_name(number))
         return None if row is None else from_json(Notification, row.body)

@@ -13,7 +13,7 @@ from dwd.base.ids import CONTROL_GROUP, job_name, stamp_ms
 from dwd.features.alerting.signals import gauges
 from dwd.features.alerting.signals.gauges import Values
 from dwd.meta.client import MetaClient
-from dwd.meta.core.absences import AbsenceKind, absences
+from dwd.meta.core.absences import AbsenceKind, list_absences
 from dwd.meta.core.control.job_rows import JobRow, JobState
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness, OperatorRow
@@ -30,7 +30,10 @@ _GRACE_STEP = 2
 
 
 def member_gauges(topology: Topology, now_ms: int) -> Values:
-    maintenance, failed_over = absences(topology, AbsenceKind.MAINTENANCE), absences(topology, AbsenceKind.FAILOVER)
+    maintenance, failed_over = (
+        list_absences(topology, AbsenceKind.MAINTENANCE),
+        list_absences(topology, AbsenceKind.FAILOVER),
+    )
     for row in topology.nodes:
         member = {"member": row.name}
         yield gauges.MEMBER_DOWN, row.liveness is Liveness.DOWN, member

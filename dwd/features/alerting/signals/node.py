@@ -12,7 +12,7 @@ from dwd.base.work import Work
 from dwd.blocks.healing.walker import Walker
 from dwd.features.alerting.signals import gauges
 from dwd.features.alerting.signals.gauges import Values
-from dwd.net.pki.renewal import Alarm, Life, alarm_of
+from dwd.net.pki.renewal import Alarm, Life, get_expiry_alarm
 from dwd.raft.core.quorum import majority
 from dwd.raft.host.host_view import HostView
 from dwd.runtime.workers import WorkerState, WorkerStatus
@@ -68,7 +68,7 @@ def block_gauges(walker: Walker) -> Values:
 def of_certificate(life: Life, now_ms: int) -> Values:
     """Yields, for each urgency level, whether the renewal of this node's certificate is overdue."""
     for level in (Alarm.SOON, Alarm.URGENT):
-        yield gauges.CERTIFICATE_OVERDUE, alarm_of(life, now_ms) >= level, {"urgency": level.name.lower()}
+        yield gauges.CERTIFICATE_OVERDUE, get_expiry_alarm(life, now_ms) >= level, {"urgency": level.name.lower()}
 
 
 def worker_gauges(workers: Iterable[WorkerStatus], once_paused: set[str]) -> Values:

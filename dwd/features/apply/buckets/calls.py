@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from dwd.api.admin.kinds.handler import Call, reveal
+from dwd.api.admin.kinds.handler import Call, reveal_secret
 from dwd.api.admin.profiles import parse_policy
 from dwd.base.cluster_file.s3_documents import format_object_lock, format_versioning
 from dwd.base.policy import AUTO, Policy, tier_name
@@ -49,7 +49,7 @@ class BucketChange:
 
     def is_blocked_until_set(self, setting: str) -> bool:
         """Returns whether a public access block setting is on before the change. New buckets count as fully blocked."""
-        return self.is_new or self.current.blocks(setting)
+        return self.is_new or self.current.has_access_block(setting)
 
     def list_calls(self, *, public_policy: bool, public_acl: bool) -> Iterator[Call]:
         """Yields the admin API calls that make the change.
@@ -102,7 +102,7 @@ class BucketChange:
             yield self._make_document_call("tagging", format_tags(wanted.tags) if wanted.tags else "")
         yield from map(self._make_set_call, filter(self.differs, ("encryption_options", "website", "logging")))
         if self.differs("notifications", "notification_paths"):
-            yield self._make_set_call("notifications", notification_paths=reveal(wanted.notification_paths))
+            yield self._make_set_call("notifications", notification_paths=reveal_secret(wanted.notification_paths))
 
     def _plan_limit_calls(self) -> Iterator[Call]:
         for key in filter(self.differs, ("quota", "quota_all_regions")):
@@ -142,7 +142,7 @@ class BucketChange:
         ):
             if is_public and self.is_blocked_until_set(refuses):
                 lifted.add(refuses)
-            if is_public and wanted.blocks(disables) and not self.is_blocked_until_set(disables):
+            if is_public and wanted.has_access_block(disables) and not self.is_blocked_until_set(disables):
                 added.add(disables)
         has_interim = bool(lifted or added) and wanted.block_public_access is not None
         if has_interim:

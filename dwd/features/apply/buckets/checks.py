@@ -60,15 +60,15 @@ def check_access(
         ("policy", public_policy, "block_public_policy", "restrict_public_buckets"),
         ("acl", public_acl, "block_public_acls", "ignore_public_acls"),
     ):
-        may_lift = states_block and (wanted.blocks(disables) or change.is_blocked_until_set(disables))
-        stays_blocked = wanted.blocks(refuses) and change.is_blocked_until_set(refuses) and not may_lift
+        may_lift = states_block and (wanted.has_access_block(disables) or change.is_blocked_until_set(disables))
+        stays_blocked = wanted.has_access_block(refuses) and change.is_blocked_until_set(refuses) and not may_lift
         if is_public and (stays_blocked or (wanted.block_public_access is None and not is_classic)):
             raise InvalidField(
                 key,
                 "it is public, but public access is blocked",
                 hint="remove it, or write `block_public_access: false`",
             )
-        if is_public and wanted.blocks(disables):
+        if is_public and wanted.has_access_block(disables):
             warnings.append(f"buckets/{change.name} stays private: block_public_access overrides its public {key}")
     return warnings
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from pydantic import SecretStr
 
-from dwd.api.admin.kinds.handler import InvalidField, reveal
+from dwd.api.admin.kinds.handler import InvalidField, reveal_secret
 from dwd.api.s3.core import access_lines, cors, lifecycle, notifications, object_lock, tagging
 from dwd.api.s3.website import configuration as website
 from dwd.base import notifications as stored_notifications
@@ -17,11 +17,11 @@ from dwd.base.cluster_file.s3_documents import LIST_ITEMS, Cors, Lifecycle, Webs
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.json_form import to_json
-from dwd.base.validation.media_types import check_allowed
+from dwd.base.validation.media_types import parse_type_pattern
 from dwd.base.work import finish
 from dwd.features.apply.buckets import model
 from dwd.objects.access.acl import Acl, Grant, Group, explicit_acl
-from dwd.objects.access.stored_format import ACL, bucket_rules, encode_acl
+from dwd.objects.access.stored_format import ACL, encode_acl, parse_bucket_rules
 from dwd.objects.core import content_rules, encryption_options, lifecycle_rules
 from dwd.objects.core import object_lock as stored_lock
 from dwd.objects.s3protocol.xml_read import Element, parse_document
@@ -48,7 +48,9 @@ def build_acl(grants: tuple[model.AclGrant, ...]) -> Acl:
 
 def encode_notifications(entry: model.Bucket) -> bytes:
     """Returns the stored form of the notification rules. Raises InvalidArgument, which never quotes a path."""
-    lines = [line.strip().partition("=/") for line in reveal(entry.notification_paths).splitlines() if line.strip()]
+    lines = [
+        line.strip().partition("=/") for line in reveal_secret(entry.notification_paths).splitlines() if line.strip()
+    ]
     paths = {rule_id: f"/{path}" for rule_id, separator, path in lines if separator}
     if len(paths) != len(lines) or any("/" in rule.remote for rule in entry.notifications or ()):
         hint = "put paths only into the secret notification_paths, one line of ID=/PATH each"
@@ -135,7 +137,7 @@ def _decode_acl(document: bytes) -> tuple[model.AclGrant, ...]:
             grantee=grant.grantee.value if isinstance(grant.grantee, Group) else grant.grantee,
             permission=grant.permission,
         )
-        for grant in finish(bucket_rules("", "", {ACL: document})).acl
+        for grant in finish(parse_bucket_rules("", "", {ACL: document})).acl
     )
 
 
@@ -144,7 +146,7 @@ def format_tags(tags: Mapping[str, str]) -> str:
 
 
 def _encode_rules(rules: model.ObjectRules) -> bytes:
-    types, schema = tuple(map(check_allowed, rules.types)), format_json(rules.json_schema)
+    types, schema = tuple(map(parse_type_pattern, rules.types)), format_json(rules.json_schema)
     if len(types) > content_rules.TYPES_MAX or len(schema.encode()) > content_rules.SCHEMA_BYTES_MAX:
         hint = f"use at most {content_rules.TYPES_MAX} types and {content_rules.SCHEMA_BYTES_MAX:,} bytes of schema"
         raise InvalidField("rules", "the rules are too large", hint=hint)

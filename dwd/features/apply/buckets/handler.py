@@ -10,7 +10,7 @@ from typing import Any
 
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.kinds.fields import attribute_errors_to
-from dwd.api.admin.kinds.handler import Call, Handler, InvalidField, Reference, reveal
+from dwd.api.admin.kinds.handler import Call, Handler, InvalidField, Reference, reveal_secret
 from dwd.api.admin.points import SYSTEM_BUCKETS
 from dwd.api.s3.rpc.bucket_configuration import BYTES_MAX
 from dwd.base.cluster_file.s3_documents import S3Document
@@ -29,7 +29,7 @@ from dwd.meta.core.control.commands import Holder
 from dwd.meta.core.control.documents import DOCUMENT_BYTES_MAX
 from dwd.meta.core.control.iam.entities import STS_USER
 from dwd.meta.core.control.rows import BucketRow, Encryption
-from dwd.meta.usage import usage
+from dwd.meta.usage import iter_bucket_usage
 from dwd.objects.access.acl import Canned, canned_acl, is_public
 from dwd.objects.access.document import read_policy
 from dwd.objects.access.principals import ROLE
@@ -80,7 +80,7 @@ class BucketHandler(Handler[Bucket]):
         owner = wanted.owner or fields.get("owner")
         if wanted.acl and owner and build_acl(wanted.acl) == canned_acl(Canned.PRIVATE, owner, owner):
             fields["acl"] = None
-        path_ids = {line.strip().partition("=/")[0] for line in reveal(wanted.notification_paths).splitlines()}
+        path_ids = {line.strip().partition("=/")[0] for line in reveal_secret(wanted.notification_paths).splitlines()}
         if path_ids - {"", *(rule.id for rule in wanted.notifications or ())}:
             self.warnings.append(f"buckets/{name}: notification_paths has an ID that no notification has")
         wanted = super().normalize(name, wanted.model_copy(update=fields), current)
@@ -119,8 +119,10 @@ class BucketHandler(Handler[Bucket]):
         if current.replication.consistency is Consistency.STRONG:
             raise strong_unsupported_error(name, "deleting the bucket")
         federation = self.view.federation()
-        is_elsewhere = federation is not None and not self.view.replication(name).holds_all(federation.own)
-        shares = [share async for share in usage(self.context.meta, [name], deadline=self.context.deadline())]
+        is_elsewhere = federation is not None and not self.view.replication(name).is_full_replica(federation.own)
+        shares = [
+            share async for share in iter_bucket_usage(self.context.meta, [name], deadline=self.context.deadline())
+        ]
         if is_elsewhere or any(share.objects or share.bytes or share.uploads for share in shares):
             message = f"it is not in the file, but {'other regions store it' if is_elsewhere else 'it holds data'}"
             raise SafetyRefused("config.bucket_has_data", message, hint="add it to the file, or delete it yourself")
@@ -210,7 +212,7 @@ def _normalize_spellings(wanted: Bucket, given: set[str]) -> dict[str, Any]:
     elif wanted.compression and wanted.compression not in COMPRESSIONS:
         raise InvalidField("compression", "invalid value", hint=f"use off, zstd, or zstd:1 to {COMPRESSIONS[-1]}")
     if isinstance(wanted.block_public_access, tuple):
-        fields["block_public_access"] = _shorten_block(tuple(filter(wanted.blocks, BLOCKS)))
+        fields["block_public_access"] = _shorten_block(tuple(filter(wanted.has_access_block, BLOCKS)))
     for key in ("quota", "quota_all_regions"):
         if (quota := getattr(wanted, key)) and not (quota.bytes or quota.objects):
             fields[key] = None

@@ -145,7 +145,7 @@ class Bucket(Entry):
     quota_all_regions: BucketQuota | None = None
     rules: ObjectRules | None = None
 
-    def blocks(self, setting: str) -> bool:
+    def has_access_block(self, setting: str) -> bool:
         """Returns whether a public access setting, one of `BLOCKS`, is on."""
         value = self.block_public_access
         return setting in value if isinstance(value, tuple) else bool(value)

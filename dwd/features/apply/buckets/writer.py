@@ -25,7 +25,7 @@ async def write_setting(context: AdminContext, bucket: str, name: str, entry: Bu
             ownership = None if entry.ownership == "none" else Ownership(entry.ownership)
             await objects.access.set_ownership(OPERATOR, bucket, ownership, deadline=deadline)
         case "block_public_access" if entry.block_public_access is not None:
-            settings = {setting: entry.blocks(setting) for setting in BLOCKS}
+            settings = {setting: entry.has_access_block(setting) for setting in BLOCKS}
             block = None if entry.block_public_access is False else PublicAccessBlock(**settings)
             await objects.access.set_public_access_block(OPERATOR, bucket, block, deadline=deadline)
         case "encryption_options":

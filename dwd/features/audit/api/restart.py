@@ -34,7 +34,7 @@ async def restart_audit_log(context: FeatureContext, reason: str, by: str) -> No
     restart = Restart(meta=context.meta, clock=context.clock)
     if (founded := await restart.find_group_record()) is not None:
         await _require_lost(context)
-        sealed = await retention_context(context).archive.current()
+        sealed = await retention_context(context).archive.fetch_state()
         lost = f"its records after {sealed.sealed} were" if sealed.sealed else "all its records were"
         note = AuditEvent(
             at_ms=context.clock.unix_ms(),

@@ -24,13 +24,13 @@ from dwd.base.units import MIB, UNIX_MS_MAX
 from dwd.base.work import Work
 from dwd.features.audit.api.restart import restart_audit_log
 from dwd.features.audit.recording.core.queries import MATCHED, Page, Query
-from dwd.features.audit.recording.quota import shortages
+from dwd.features.audit.recording.quota import read_space_shortages
 from dwd.features.audit.retention.anchors.ports import AnchorKind, AnchorRow
 from dwd.features.audit.retention.anchors.wiring import anchors_of
 from dwd.features.audit.retention.archive import ArchiveState
 from dwd.features.audit.retention.exports import Form, export
 from dwd.features.audit.retention.full_log import PAGE_RECORDS, FullLog
-from dwd.features.audit.retention.proofs import prove
+from dwd.features.audit.retention.proofs import build_inclusion_proof
 from dwd.features.audit.retention.segments import PIECE_RECORDS
 from dwd.features.audit.retention.wiring import retention_context
 from dwd.features.context import FeatureContext
@@ -78,7 +78,7 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
         limit = min(_require_non_negative(request.limit, "limit") or LIST_DEFAULT, PAGE_RECORDS)
         head, stale = await self._history.head()
         page = await self._history.query(query, cursor=_require_non_negative(request.cursor, "cursor"), limit=limit)
-        reply = await run_in_steps(page_message(page))
+        reply = await run_in_steps(build_page_message(page))
         reply.newest, reply.stale = head.last, stale
         return reply
 
@@ -91,7 +91,7 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
             if cursor > newest:
                 await asyncio.sleep(FOLLOW_SECONDS)
                 continue
-            reply = await run_in_steps(page_message(await self._history.query(query, cursor=cursor)))
+            reply = await run_in_steps(build_page_message(await self._history.query(query, cursor=cursor)))
             cursor = reply.cursor or max(newest, reply.records[-1].sequence if reply.records else 0) + 1
             reply.cursor, reply.newest = cursor, newest
             yield reply
@@ -111,7 +111,9 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
 
     async def ProveRecord(self, request: pb.ProveRecordRequest, context: Context) -> pb.RecordProof:
         return pb.RecordProof(
-            proof=(await prove(self._history, _require_non_negative(request.sequence, "sequence"))).decode()
+            proof=(
+                await build_inclusion_proof(self._history, _require_non_negative(request.sequence, "sequence"))
+            ).decode()
         )
 
     async def GetAuditStatus(self, request: pb.GetAuditStatusRequest, context: Context) -> pb.AuditStatus:
@@ -171,7 +173,7 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
 
     async def _build_status(self, state: ArchiveState) -> pb.AuditStatus:
         (head, stale), years = await self._history.head(), self._retention.archive.years()
-        short = shortages(self._context.meta, self._context.clock)
+        short = read_space_shortages(self._context.meta, self._context.clock)
         return pb.AuditStatus(
             public_key=(await self._history.reader.public_key()).hex(),
             newest=head.last,
@@ -183,7 +185,7 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
             retention_years=years,
             hold=state.hold,
             relocking=bool(state.bucket) and (state.relock_after is not None or state.years < years),
-            anchors=(anchor_message(anchor.name, anchor.value) for anchor in self._anchors.known()),
+            anchors=(anchor_message(anchor.name, anchor.value) for anchor in self._anchors.list_cached_anchors()),
             stale=stale,
             former_keys=(
                 pb.FormerAuditKey(public_key=key.public.hex(), retired_unix_ms=key.retired_ms)
@@ -221,7 +223,7 @@ def query_of(wanted: pb.AuditFilter, *, newest_first: bool = False) -> Query:
     return Query(since_ms=since, until_ms=until, newest_first=newest_first, **texts)
 
 
-def page_message(page: Page) -> Work[pb.AuditPage]:
+def build_page_message(page: Page) -> Work[pb.AuditPage]:
     """Converts a page of records to an API message. If not all records fit, the cursor points to the next record."""
     reply, size = pb.AuditPage(cursor=page.cursor), 0
     for count, record in enumerate(page.records, start=1):

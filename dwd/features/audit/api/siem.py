@@ -20,7 +20,7 @@ from dwd.features.audit.siem.core.sinks import (
     OVER_SYSLOG,
     Cursor,
     Sink,
-    bad_sink,
+    make_sink_error,
     parse_kind,
     validate_sink,
     vendor_port,
@@ -99,7 +99,7 @@ async def check_identity(identity: str) -> None:
     try:
         await asyncio.to_thread(client_context, b"", identity)
     except ssl.SSLError:
-        raise bad_sink(
+        raise make_sink_error(
             "the secret is not a certificate with its private key", "put both in one unencrypted PEM file"
         ) from None
 

@@ -114,7 +114,7 @@ class Keys:
         return record
 
     def _opened(self, kept: Kept[BootstrapState]) -> SigningKey:
-        secret = self._records.secret(kept)
+        secret = self._records.decrypt_secret(kept)
         private = Ed25519PrivateKey.from_private_bytes(secret[:_KEY_BYTES])
         return SigningKey(
             private=private,

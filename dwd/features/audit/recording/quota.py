@@ -26,7 +26,7 @@ KIND = "audit.shortage"
 QUIET_SECONDS = 10.0
 
 
-def shortages(meta: MetaClient, clock: Clock) -> dict[str, Shortage]:
+def read_space_shortages(meta: MetaClient, clock: Clock) -> dict[str, Shortage]:
     """Returns the space shortages of live voters by node name, from the local control group replica."""
     reported = {
         record.name: record.value for record in Records(KIND, Shortage, meta=meta, clock=clock).read_local(meta.view)
@@ -72,7 +72,7 @@ class Quota:
         size, (free, total) = self._measure(), await asyncio.to_thread(self._disk)
         usage = Usage(used=size.used, free=free, total=total)
         local_limit, reason = check_usage(usage, QUOTA.of(topology)) if total else (Limit.NONE, "")
-        self._limit = max(local_limit, limit_of(list(shortages(self._meta, self._clock).values())))
+        self._limit = max(local_limit, limit_of(list(read_space_shortages(self._meta, self._clock).values())))
         reported = {record.name: record.value for record in self._records.read_local(self._meta.view)}
         name = hex_id(self._node)
         if local_limit and self._node in size.voters:

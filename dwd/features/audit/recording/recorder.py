@@ -26,8 +26,8 @@ from dwd.features.audit.recording.core.backlog import (
     Backlog,
     Batch,
     RecorderStatus,
-    crash_note,
-    lost_events,
+    encode_loss_event,
+    make_crash_event,
     unavailable_error,
 )
 from dwd.features.audit.recording.spool import Spool
@@ -125,7 +125,7 @@ class Recorder:
         self._backlog.adopt(recovered)
         self._on_disk.update(recovered)
         if await asyncio.to_thread(self._spool.was_running):
-            self.note(crash_note(self._clock.unix_ms()))
+            self.note(make_crash_event(self._clock.unix_ms()))
         else:
             await self._update_marker(self._spool.mark_running)
         async with Tasks("audit", lambda _name, error: on_fatal(error)) as tasks:
@@ -277,7 +277,7 @@ class Recorder:
             return await asyncio.to_thread(self._spool.read, batch)
         except (Corrupt, StorageFailed):
             self._count_lost(batch.count or 1, "damaged")
-            return [lost_events(batch.count, batch.since_ms, "a spool file on the node was corrupt")]
+            return [encode_loss_event(batch.count, batch.since_ms, "a spool file on the node was corrupt")]
 
     def _replace_if_malformed(self, event: bytes) -> bytes:
         """Returns the event, or a loss notice if it is malformed, so that it cannot block later events."""
@@ -285,7 +285,7 @@ class Recorder:
             if decode_event(event).at_ms <= INTEGER_MAX:
                 return event
         self._count_lost(1, "damaged")
-        return lost_events(1, self._clock.unix_ms(), "the event was malformed")
+        return encode_loss_event(1, self._clock.unix_ms(), "the event was malformed")
 
     def _count_lost(self, count: int, reason: str) -> None:
         if not self._lost:

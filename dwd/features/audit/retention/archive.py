@@ -16,7 +16,7 @@ from dataclasses import replace
 from dwd.base.clock import Clock
 from dwd.base.errors import AlreadyExists, Conflict
 from dwd.base.frozen import frozen
-from dwd.base.units import years_seconds
+from dwd.base.units import years_to_seconds
 from dwd.base.versions import Lock, LockMode, Versioning
 from dwd.features.audit.recording.ports import AuditReader
 from dwd.features.audit.retention.settings import RETENTION_YEARS
@@ -90,7 +90,7 @@ class Archive:
         """Returns the local copy of the state, without waking the control group."""
         return next((record.value for record in self._records.read_local(self._meta.view)), ArchiveState())
 
-    async def current(self) -> ArchiveState:
+    async def fetch_state(self) -> ArchiveState:
         """Reads the up-to-date archive state from the control group."""
         record = await self._records.find(_NAME)
         return record.value if record else ArchiveState()
@@ -156,7 +156,7 @@ class Archive:
 
     async def put(self, state: ArchiveState, stem: str, suffix: str, content: bytes) -> ObjectInfo:
         """Stores a locked object under the key STEM.TAG.SUFFIX."""
-        until = self._clock.unix_ms() + 1000 * years_seconds(state.years)
+        until = self._clock.unix_ms() + 1000 * years_to_seconds(state.years)
         lock = Lock(mode=LockMode.COMPLIANCE, until_unix_ms=until, hold=bool(state.hold))
         key, body, headers = await self._make_tagged_key(stem, suffix), GivenBody(content), ObjectHeaders(lock=lock)
         entry = await self._objects.put(TRANSFER, state.bucket, key, body, headers=headers, deadline=self._deadline())
@@ -165,9 +165,9 @@ class Archive:
             await self._lock(replace(entry, lock=lock), now)
         return entry
 
-    async def entries(self, prefix: str = "", *, after: str = "") -> AsyncGenerator[ObjectInfo, None]:
+    async def iter_objects(self, prefix: str = "", *, after: str = "") -> AsyncGenerator[ObjectInfo, None]:
         """Yields what `put` stored, in key order, ignoring later versions and delete markers."""
-        if not (bucket := self.state().bucket or (await self.current()).bucket):
+        if not (bucket := self.state().bucket or (await self.fetch_state()).bucket):
             return
         request = VersionRequest(bucket=bucket, prefix=prefix, after_key=after, limit=200)
         oldest: ObjectInfo | None = None
@@ -196,7 +196,7 @@ class Archive:
         state, after = record.value, None
         if state.relock_after is None:
             return
-        async with aclosing(self.entries(after=state.relock_after)) as entries:
+        async with aclosing(self.iter_objects(after=state.relock_after)) as entries:
             async for entry in entries:
                 await self._lock(entry, state)
                 if not (count := count - 1):
@@ -210,7 +210,7 @@ class Archive:
         return Kept(name=_NAME, value=new, revision=revision, sealed=b"")
 
     async def _lock(self, entry: ObjectInfo, state: ArchiveState) -> None:
-        until = entry.modified_unix_ms + 1000 * years_seconds(state.years)
+        until = entry.modified_unix_ms + 1000 * years_to_seconds(state.years)
         longer = until > max(entry.lock.until_unix_ms, self._clock.unix_ms())
         await self._objects.lock_version(
             TRANSFER,

@@ -18,7 +18,7 @@ from dwd.base.formats.audit.merkle import Tree
 from dwd.base.formats.audit.records import Record
 from dwd.base.formats.audit.roots import Root
 from dwd.base.ids import stamp_ms
-from dwd.base.units import DAY_MS, years_seconds
+from dwd.base.units import DAY_MS, years_to_seconds
 from dwd.features.audit.recording.core.queries import Head
 from dwd.features.audit.recording.ports import AuditLog, AuditReader
 from dwd.features.audit.retention import segments
@@ -94,7 +94,7 @@ class Archiver:
         if key != await self._reader.public_key():  # no one key would verify it
             return state.sealed
         segment = await segments.store(self._archive, state, records, content)
-        await segments.records_of(self._archive, segment, self._reader)
+        await segments.read_segment_records(self._archive, segment, self._reader)
         return await self._archive.record_archived(state, last)
 
     def _stores_nothing(self) -> bool:
@@ -112,7 +112,7 @@ class Archiver:
     async def _read_segment_records(self, first: int, through: int) -> list[Record]:
         records, size = [], 0
         async with aclosing(
-            self._history.pages(first, min(through, first + segments.SEGMENT_RECORDS_MAX - 1))
+            self._history.iter_pages(first, min(through, first + segments.SEGMENT_RECORDS_MAX - 1))
         ) as pages:
             async for page in pages:
                 for record in page:
@@ -165,13 +165,13 @@ class Expiry:
         if self._clock.unix_ms() < self._due_ms:
             return False
         self._due_ms = self._clock.unix_ms() + DAY_MS
-        state = await self._archive.current()
+        state = await self._archive.fetch_state()
         if state.hold or state.relock_after is not None:
             return False
         root = await self._reader.root_of(head.first)
         needed = root.first if root else head.first  # trimming reads all records of a root once more
         for folder in segments.folders(state):
-            oldest = await segments.oldest_in(self._archive, folder)
+            oldest = await segments.find_oldest_segment(self._archive, folder)
             if oldest is None or not self._has_expired(oldest, state) or self._archive.is_protected(oldest.entry):
                 continue
             replaced, last = oldest.first > folder.last, min(oldest.last, folder.last)
@@ -187,7 +187,7 @@ class Expiry:
 
     def _has_expired(self, segment: segments.Segment, state: ArchiveState) -> bool:
         entry, years = segment.entry, max(state.years, self._archive.years())
-        until_ms = max(entry.lock.until_unix_ms, entry.modified_unix_ms + 1000 * years_seconds(years))
+        until_ms = max(entry.lock.until_unix_ms, entry.modified_unix_ms + 1000 * years_to_seconds(years))
         return until_ms <= self._clock.unix_ms()
 
     async def _delete(self, segment: segments.Segment, expired: int) -> None:
@@ -254,7 +254,7 @@ class Reconciler:
             if error.code not in {"audit.segment_broken", "audit.segment_missing"}:
                 raise
             return 0, False
-        hot = [record async for page in self._history.pages(first, sealed[-1].sequence) for record in page]
+        hot = [record async for page in self._history.iter_pages(first, sealed[-1].sequence) for record in page]
         equal = len(list(takewhile(bool, (old.hash == new.hash for old, new in zip(sealed, hot, strict=True)))))
         return equal, equal == len(sealed)
 

@@ -62,7 +62,7 @@ async def export(history: FullLog, query: Query, form: Form = Form.JSONL) -> Asy
         with suppress(DwError):  # a log that cannot be written is still exported
             root = await history.reader.root_now()
             last = max(last, root.last) if root else last
-    pages = history.pages(first, last) if whole else _select_pages(history, query, first, last)
+    pages = history.iter_pages(first, last) if whole else _select_pages(history, query, first, last)
     if form is Form.JSONL:
         pieces = export_signed(history, pages, first, last, selection)
     else:

@@ -13,12 +13,12 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Corrupt, NotFound, Unavailable
 from dwd.base.formats.audit.records import Record
 from dwd.base.ids import ClusterId, stamp_ms
-from dwd.base.units import years_seconds
+from dwd.base.units import years_to_seconds
 from dwd.base.work import collect
 from dwd.features.audit.recording.core.queries import Head, Page, Query
 from dwd.features.audit.recording.ports import AuditReader
 from dwd.features.audit.retention.archive import Archive
-from dwd.features.audit.retention.segments import PIECE_RECORDS, Segment, list_segments, records_of
+from dwd.features.audit.retention.segments import PIECE_RECORDS, Segment, list_segments, read_segment_records
 from dwd.runtime.turns import run_in_steps
 
 PAGE_RECORDS = 1_000
@@ -49,13 +49,13 @@ class FullLog:
             async with aclosing(list_segments(self._archive, 1)) as segments:
                 oldest = await anext(segments, None)
             first = min(first, oldest.first) if oldest else first
-        unexplained = first > 1 and first - 1 > (await self._archive.current()).expired
+        unexplained = first > 1 and first - 1 > (await self._archive.fetch_state()).expired
         root = await self.reader.root_of(first - 1) if unexplained else None
-        if root and stamp_ms(root.stamp) + 1000 * years_seconds(self._archive.years()) > self._clock.unix_ms():
+        if root and stamp_ms(root.stamp) + 1000 * years_to_seconds(self._archive.years()) > self._clock.unix_ms():
             raise _make_missing_error(first - 1)
         return first
 
-    async def pages(self, first: int, last: int) -> AsyncGenerator[Sequence[Record], None]:
+    async def iter_pages(self, first: int, last: int) -> AsyncGenerator[Sequence[Record], None]:
         """Yields the records from `first` to `last` in order, as nonempty pages."""
         while first <= last:
             try:
@@ -130,7 +130,7 @@ class FullLog:
                 first = segment.last + 1
 
     async def _read_segment(self, segment: Segment, first: int, last: int) -> list[Record]:
-        records = await records_of(self._archive, segment, self.reader)
+        records = await read_segment_records(self._archive, segment, self.reader)
         return records[first - segment.first : min(last, segment.last) - segment.first + 1]
 
 

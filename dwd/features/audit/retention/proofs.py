@@ -10,7 +10,7 @@ from contextlib import aclosing
 
 from dwd.base.errors import NotFound
 from dwd.base.formats.audit.lines import proof_lines
-from dwd.base.formats.audit.merkle import Tree, siblings
+from dwd.base.formats.audit.merkle import Tree, list_sibling_ranges
 from dwd.base.formats.audit.records import Record
 from dwd.base.formats.audit.roots import Root
 from dwd.base.work import Work
@@ -19,16 +19,16 @@ from dwd.features.audit.retention.segments import PIECE_RECORDS
 from dwd.runtime.turns import run_in_steps
 
 
-async def prove(history: FullLog, sequence: int) -> bytes:
+async def build_inclusion_proof(history: FullLog, sequence: int) -> bytes:
     """Returns a Merkle inclusion proof in the verifier's format. If no root covers the record, one is signed first.
 
     Raises NotFound audit.no_such_record, and what `FullLog` raises.
     """
     root = await _ensure_root(history, sequence)
-    runs = siblings(sequence - root.first, root.last - root.first + 1)
+    runs = list_sibling_ranges(sequence - root.first, root.last - root.first + 1)
     trees = {range(root.first + run.start, root.first + run.stop): Tree() for run in runs}
     matches: list[Record] = []
-    async with aclosing(history.pages(root.first, root.last)) as pages:
+    async with aclosing(history.iter_pages(root.first, root.last)) as pages:
         async for page in pages:
             matches += (record for record in page if record.sequence == sequence)
             await run_in_steps(_add_to_trees(trees.items(), page))

@@ -81,13 +81,13 @@ async def store(archive: Archive, state: ArchiveState, records: Sequence[Record]
 
 async def list_segments(archive: Archive, sequence: int) -> AsyncGenerator[Segment, None]:
     """Yields the segments that end at or after this record. Some overlap if two nodes archived concurrently."""
-    state = await archive.current()
+    state = await archive.fetch_state()
     sequence = max(sequence, state.expired + 1)
     for folder in folders(state):
         if max(sequence, folder.first) > folder.last:
             continue
         async with aclosing(
-            archive.entries(folder.prefix, after=folder.prefix + zero_padded_name(sequence))
+            archive.iter_objects(folder.prefix, after=folder.prefix + zero_padded_name(sequence))
         ) as entries:
             async for entry in entries:
                 if (segment := _parse_segment(entry)).first <= folder.last:
@@ -96,13 +96,13 @@ async def list_segments(archive: Archive, sequence: int) -> AsyncGenerator[Segme
                     break
 
 
-async def oldest_in(archive: Archive, folder: Folder) -> Segment | None:
-    async with aclosing(archive.entries(folder.prefix)) as entries:
+async def find_oldest_segment(archive: Archive, folder: Folder) -> Segment | None:
+    async with aclosing(archive.iter_objects(folder.prefix)) as entries:
         entry = await anext(entries, None)
     return _parse_segment(entry) if entry else None
 
 
-async def records_of(archive: Archive, segment: Segment, reader: AuditReader) -> list[Record]:
+async def read_segment_records(archive: Archive, segment: Segment, reader: AuditReader) -> list[Record]:
     """Reads and verifies a segment. A retired key is accepted only for segments stored while it was in use.
 
     Raises Corrupt audit.segment_broken.

@@ -7,7 +7,7 @@ from dwd.base.settings.kinds import Duration, OrWord, Size, Whole
 from dwd.base.units import DAY_SECONDS, MIB, TIB
 from dwd.base.validation.fields import Refusal, TextField, declare
 from dwd.base.validation.names import NAME_CHARACTERS_MAX
-from dwd.base.validation.rules import length, pattern_rule
+from dwd.base.validation.rules import length_rule, pattern_rule
 
 YEARS_MIN = 6
 
@@ -62,7 +62,7 @@ ANCHOR_NAME = declare(
         name="audit.anchor",
         about="The name of an audit log anchor.",
         rules=(
-            length(1, NAME_CHARACTERS_MAX),
+            length_rule(1, NAME_CHARACTERS_MAX),
             pattern_rule("a-z, 0-9 and dash, starting with a letter", r"[a-z][a-z0-9-]*"),
         ),
         refusal=Refusal(code="audit.anchor_name"),

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import cast
 
-from dwd.api.admin.recoveries import records as recovery_records
+from dwd.api.admin.recoveries import list_recovery_records as recovery_records
 from dwd.base.clock import Clock
 from dwd.base.errors import SafetyRefused
 from dwd.base.ids import CONTROL_GROUP, ClusterId

@@ -39,7 +39,7 @@ class SinkStore:
         return kept
 
     def secret(self, kept: Kept[Sink]) -> str:
-        return self._records.secret(kept).decode()
+        return self._records.decrypt_secret(kept).decode()
 
     async def add(self, sink: Sink, secret: str, *, replacing: bool, keeps_cursor: bool) -> Sink:
         """Stores a sink and returns it as stored. Raises AlreadyExists, or InvalidArgument beyond SINKS_MAX."""

@@ -9,13 +9,13 @@ import grpc
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import job_name, stamp_ms
 from dwd.features.backup.capture.policies import remove_policy, require_policy, schedule_name, set_policy
-from dwd.features.backup.capture.status import status_of
+from dwd.features.backup.capture.status import read_policy_status
 from dwd.features.backup.catalogue.entries import Policy, policies, repos
 from dwd.features.backup.context import DrContext, dr_context
 from dwd.features.backup.core.retention import Retention
 from dwd.features.backup.core.saved import Scope
 from dwd.features.backup.core.timetable import Timetable
-from dwd.features.backup.maintenance.status import maintenance_status
+from dwd.features.backup.maintenance.status import read_maintenance_status
 from dwd.features.backup.schedules import Schedule, schedules
 from dwd.features.context import FeatureContext
 from dwd.net.rpc.guard import peer_of
@@ -46,7 +46,7 @@ class BackupsServicer(backups_pb2_grpc.BackupsServicer):
     ) -> pb.ListBackupPoliciesReply:
         dr = self._dr
         if not request.name:
-            return pb.ListBackupPoliciesReply(policies=await policy_infos(dr))
+            return pb.ListBackupPoliciesReply(policies=await describe_policies(dr))
         policy = await require_policy(dr, request.name)
         return pb.ListBackupPoliciesReply(policies=[await _describe_policy(dr, request.name, policy)])
 
@@ -102,14 +102,14 @@ def build_policy_settings(policy: Policy, schedule: Schedule | None) -> pb.Backu
     )
 
 
-async def policy_infos(dr: DrContext) -> list[pb.BackupPolicyInfo]:
+async def describe_policies(dr: DrContext) -> list[pb.BackupPolicyInfo]:
     """Returns the status of every policy. Raises whatever reading the control group raises."""
     return [await _describe_policy(dr, kept.name, kept.value) async for kept in policies(dr).each()]
 
 
 async def _describe_policy(dr: DrContext, name: str, policy: Policy) -> pb.BackupPolicyInfo:
-    status, repo = await status_of(dr, name, policy), await repos(dr).find(policy.repo)
-    verifications = await maintenance_status(dr, repo) if repo else []
+    status, repo = await read_policy_status(dr, name, policy), await repos(dr).find(policy.repo)
+    verifications = await read_maintenance_status(dr, repo) if repo else []
     last, job = status.track.last, status.job
     return pb.BackupPolicyInfo(
         name=status.name,

@@ -15,8 +15,8 @@ from dwd.features.backup.catalogue.entries import Run, gaps, repos, runs
 from dwd.features.backup.catalogue.lookup import open_named, require_repo
 from dwd.features.backup.context import dr_context
 from dwd.features.backup.maintenance import registry
-from dwd.features.backup.maintenance.legal_holds import legal_hold, set_legal_hold
-from dwd.features.backup.maintenance.status import MaintenanceStatus, maintenance_status, schedule_maintenance
+from dwd.features.backup.maintenance.legal_holds import read_legal_hold, set_legal_hold
+from dwd.features.backup.maintenance.status import MaintenanceStatus, read_maintenance_status, schedule_maintenance
 from dwd.features.backup.repository.chain import read_chain
 from dwd.features.backup.repository.core.values import Manifest, Window
 from dwd.features.backup.repository.identities import parse_identity
@@ -105,7 +105,9 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
             await self._add_spans(reply, request, await reader.windows(request.policy))
         for manifest in manifests:
             reply.backups.append(
-                _describe_backup(manifest, runs_by_backup.get(manifest.number), await legal_hold(repository, manifest))
+                _describe_backup(
+                    manifest, runs_by_backup.get(manifest.number), await read_legal_hold(repository, manifest)
+                )
             )
         return reply
 
@@ -157,7 +159,7 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
 
     async def _describe_repository(self, name: str, opened: Repository | None = None) -> pb.RepositoryInfo:
         record = await require_repo(self._dr, name)
-        repo, works = record.value, await maintenance_status(self._dr, record)
+        repo, works = record.value, await read_maintenance_status(self._dr, record)
         info = pb.RepositoryInfo(
             name=name,
             location=repo.location,

@@ -9,7 +9,7 @@ import grpc
 
 from dwd.base.ids import job_name, parse_job_name, stamp_ms
 from dwd.features.backup.context import dr_context
-from dwd.features.backup.restore.core.spec import time_of
+from dwd.features.backup.restore.core.spec import format_stamp_time
 from dwd.features.backup.restore.history import record_of
 from dwd.features.context import FeatureContext
 from dwd.pb.admin.v1 import restores_pb2 as pb
@@ -29,7 +29,7 @@ class RestoresServicer(restores_pb2_grpc.RestoresServicer):
             job=job_name(record.job),
             repo=record.repo,
             backup=record.backup,
-            recovered=time_of(record.recovered) if record.backup else "",
+            recovered=format_stamp_time(record.recovered) if record.backup else "",
             recovered_unix_ms=stamp_ms(record.recovered),
             started_unix_ms=stamp_ms(record.started),
             ended_unix_ms=record.ended_unix_ms,

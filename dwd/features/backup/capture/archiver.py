@@ -26,11 +26,11 @@ from dwd.features.backup.capture.policy_cursors import (
     PolicyCursor,
     control_digest,
     end_archive,
-    hold_of,
     is_current,
     is_outdated,
     live_runs,
     policy_cursors,
+    read_cursor_hold,
     shards_of,
     streams_of,
     summarize_loss,
@@ -204,7 +204,7 @@ class Shipper:
         If the archive cannot continue, for example because the changelog was lost, it is ended with a recorded gap.
         """
         await self._watcher.look()
-        self._hold, rows = await hold_of(self._dr, self._track)
+        self._hold, rows = await read_cursor_hold(self._dr, self._track)
         since = min((row.since for row in rows.values()), default=last_backup)
         if not is_current(self._dr, self._policy, self._track.source):
             reason = "the repository, scope or shard map changed"
@@ -281,7 +281,7 @@ class Shipper:
     ) -> Stamp:
         """Writes one segment, and returns the stamp at which it ends."""
         copier = Copier(self._dr, self._watcher, writer.blobs, self._pace)
-        images, reached = await self._hold.changes(shards, since, cut, SEGMENT_BYTES)
+        images, reached = await self._hold.read_changes(shards, since, cut, SEGMENT_BYTES)
         changes: list[SavedChange] = []
         due = self._dr.deadline(SEGMENT_SECONDS)
         while batch := [
@@ -292,7 +292,7 @@ class Shipper:
                 reached = changes[-1].stamp
         if loss := summarize_loss(change.after for change in changes if change.after):
             # This raises if a later leader has shipped them, after which the keys of deleted buckets go.
-            await self._hold.changes(shards, since, reached, 1)
+            await self._hold.read_changes(shards, since, reached, 1)
         segment = Segment(
             policy=self._name, hold=self._track.archive, shard=stream, after=since, last=reached, watermark=reached
         )

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from dwd.base.ids import Stamp, stamp_ms
 from dwd.features.backup.capture.holds import SKEW_SECONDS_MAX
-from dwd.features.backup.capture.policy_cursors import PolicyCursor, hold_of, policy_cursors, update_cursor
+from dwd.features.backup.capture.policy_cursors import PolicyCursor, policy_cursors, read_cursor_hold, update_cursor
 from dwd.features.backup.catalogue.entries import policies
 from dwd.features.backup.context import DrContext
 from dwd.runtime.concurrency import for_each_concurrent
@@ -21,7 +21,7 @@ async def force_flush(dr: DrContext, policy: str, track: PolicyCursor, stamp: St
     deadline = dr.deadline(WAIT_SECONDS)
     await update_cursor(dr, policy, track.archive, lambda old: replace(old, wanted=max(old.wanted, stamp)))
     while True:
-        hold, rows = await hold_of(dr, track)
+        hold, rows = await read_cursor_hold(dr, track)
         reached = min((row.since for row in rows.values()), default=Stamp(track.archive))
         if reached >= stamp or not hold.is_intact(rows) or dr.clock.monotonic() >= deadline:
             return reached

@@ -109,7 +109,7 @@ class Hold:
         """Returns whether these rows say that every shard still keeps the changes."""
         return len(rows) == len(self.shards) and not any(row.broken for row in rows.values())
 
-    async def changes(
+    async def read_changes(
         self, shards: Iterable[GroupId], after: Stamp, cut: Stamp, bytes_max: int
     ) -> tuple[list[VersionImage], Stamp]:
         """Returns about `bytes_max` of the next changes, in order, and the stamp up to which they are complete.

@@ -13,7 +13,7 @@ from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.timetable import Timetable
 from dwd.features.backup.schedules import schedules, set_schedule
 from dwd.meta.core.shard.changelog.holds import HELD_BYTES_MAX, HOLDS_MAX
-from dwd.objects.context import fresh_bucket
+from dwd.objects.context import read_current_bucket
 
 POLICIES_MAX = HOLDS_MAX // 2
 """A policy needs a second changelog hold while it takes a new base backup."""
@@ -48,7 +48,7 @@ async def set_policy(dr: DrContext, name: str, policy: Policy, timetable: Timeta
             "backup.policies", f"at most {POLICIES_MAX} backup policies are allowed", hint="remove a policy first"
         )
     if policy.scope.bucket and (name not in known or known[name].scope != policy.scope):
-        await fresh_bucket(dr.objects, policy.scope.bucket, deadline=dr.deadline())
+        await read_current_bucket(dr.objects, policy.scope.bucket, deadline=dr.deadline())
     await policies(dr).put(name, policy)
     if timetable is None:
         await schedules(dr).remove(schedule_name(name))

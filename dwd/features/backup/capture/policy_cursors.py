@@ -149,7 +149,7 @@ def streams_of(source: Source, shards: tuple[GroupId, ...]) -> dict[int, tuple[G
     return {ALL_SHARDS: shards} if source.shard_map_epoch == ANY_MAP else {shard: (shard,) for shard in shards}
 
 
-async def hold_of(dr: DrContext, track: PolicyCursor) -> tuple[Hold, dict[GroupId, HoldRow]]:
+async def read_cursor_hold(dr: DrContext, track: PolicyCursor) -> tuple[Hold, dict[GroupId, HoldRow]]:
     """Returns the cursor's changelog hold under the current shard map, and the hold's row from each shard."""
 
     async def read_hold() -> tuple[Hold, dict[GroupId, HoldRow]]:

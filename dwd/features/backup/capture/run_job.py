@@ -271,7 +271,7 @@ class RunKind:
             control=control,
             newest=max(await read_manifest_digests(dr, policy.repo), default=0),
             automatic=job.arguments.get("automatic") == "true",
-            archived=archive_ends(await repo_lock.archive_stamps(dr, policy.repo), name),
+            archived=archive_ends(await repo_lock.read_archive_stamps(dr, policy.repo), name),
         )
         run = Run(
             backup=manifest.number,

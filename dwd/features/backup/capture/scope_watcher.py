@@ -57,7 +57,7 @@ class ScopeWatcher:
         if self._deleted > DELETED_BUCKETS_MAX:
             self.forget_deleted()
         self._latest = latest = await save_control(self._dr, self._scope)
-        await for_each_concurrent(latest.vault_keys, self._keys.load, at_once=KEYS_AT_ONCE)
+        await for_each_concurrent(latest.vault_keys, self._keys.prefetch_named_key, at_once=KEYS_AT_ONCE)
         for row in filter(None, (meta.view.bucket(bucket.name) for bucket in latest.buckets)):
             self._rows.setdefault(row.name, {})[row.created] = row
         self._deleted = sum(map(len, self._rows.values())) - len(latest.buckets)

@@ -17,10 +17,10 @@ from dwd.features.backup.capture.policy_cursors import (
     RUN_KIND,
     PolicyCursor,
     control_digest,
-    hold_of,
     is_current,
     is_recovered_since_base,
     policy_cursors,
+    read_cursor_hold,
     runs_of,
 )
 from dwd.features.backup.capture.scope_watcher import ScopeWatcher
@@ -59,7 +59,7 @@ class Status:
     """Why the target blocked the last run."""
 
 
-async def status_of(dr: DrContext, name: str, policy: Policy) -> Status:
+async def read_policy_status(dr: DrContext, name: str, policy: Policy) -> Status:
     """Returns a policy's status. Control group errors are raised, but an unreachable shard becomes an alarm."""
     track, schedule = await policy_cursors(dr).find(name), await schedules(dr).find(schedule_name(name))
     jobs = await dr.jobs.page(over=True, kind=RUN_KIND, limit=JOBS_LOOKED_AT, deadline=dr.deadline())
@@ -81,7 +81,7 @@ async def _measure_rpo(dr: DrContext, status: Status) -> Status:
     if track.last is None:
         return status
     try:
-        hold, rows = await hold_of(dr, track)
+        hold, rows = await read_cursor_hold(dr, track)
     except DwError as error:
         hold, rows, status = None, {}, replace(status, alarms=(f"cannot query the shards: {error.message}",))
     if is_recovered_since_base(dr, track):
@@ -147,7 +147,9 @@ class BackupWatch:
         dr, statuses = self._dr, []
         try:
             if dr.meta.leads(CONTROL_GROUP) and dr.meta.view.has_records(POLICY_KIND):
-                statuses = [await status_of(dr, record.name, record.value) async for record in policies(dr).each()]
+                statuses = [
+                    await read_policy_status(dr, record.name, record.value) async for record in policies(dr).each()
+                ]
         finally:
             self.found = statuses
         compared = [status for status in statuses if status.track.control]

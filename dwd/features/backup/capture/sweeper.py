@@ -10,9 +10,9 @@ from dwd.features.backup.capture.holds import Hold, hold_origin
 from dwd.features.backup.capture.policy_cursors import (
     TRACK_KIND,
     PolicyCursor,
-    hold_of,
     live_runs,
     policy_cursors,
+    read_cursor_hold,
     shards_of,
 )
 from dwd.features.backup.catalogue.entries import policies
@@ -72,7 +72,7 @@ class HoldSweeper:
             return ReleaseHold(hold=row.hold)
         if shard not in shards_of(self._dr, track.value.source.scope):
             # A split has left it here. It may keep blocks for the sibling's changes, until those are saved.
-            _, rows = await hold_of(self._dr, track.value)
+            _, rows = await read_cursor_hold(self._dr, track.value)
             return ReleaseHold(hold=row.hold) if all(sibling.since >= row.newest for sibling in rows.values()) else None
         if row.broken:  # the archiver reads from it where the gap begins
             return None if policy.value.continuous and track.value.archive else ReleaseHold(hold=row.hold)

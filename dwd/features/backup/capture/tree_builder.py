@@ -147,7 +147,9 @@ class TreeBuilder:
         return max(self._cursor.since, self._cursor.reached)
 
     async def _replay_history(self, stream: int, buckets: set[str]) -> None:
-        images, reached = await self.hold.changes(self.streams[stream], self._reached, self._cursor.cut, CHANGES_BYTES)
+        images, reached = await self.hold.read_changes(
+            self.streams[stream], self._reached, self._cursor.cut, CHANGES_BYTES
+        )
         # A bucket that is gone at the cut has lost its key, and all its versions.
         last = {
             (image.bucket, image.key, image.version): image

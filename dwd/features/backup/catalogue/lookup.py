@@ -39,8 +39,8 @@ async def require_repo(dr: DrContext, name: str, *, writable: bool = False) -> K
 async def open_named(dr: DrContext, name: str, *, writable: bool = False) -> Repository:
     """Opens a repository with the key in its record. Raises as `require_repo`, `open_repository` and `check_owner`."""
     record = await require_repo(dr, name, writable=writable)
-    target = await target_at(dr, record.value.location)
-    repository = await open_repository(target, repos(dr).secret(record), scratch=dr.scratch)
+    target = await open_target_at(dr, record.value.location)
+    repository = await open_repository(target, repos(dr).decrypt_secret(record), scratch=dr.scratch)
     if writable:
         await repository.check_owner(dr.cluster)
     return repository
@@ -55,7 +55,7 @@ def parse_location(location: str) -> tuple[str, str, str]:
     return match["remote"] or "", match["bucket"] or "", match["prefix"] or ""
 
 
-async def target_at(dr: DrContext, location: str) -> Target:
+async def open_target_at(dr: DrContext, location: str) -> Target:
     """Returns the target at /a/directory or at REMOTE:bucket/prefix. Raises InvalidArgument, NotFound."""
     remote, bucket, prefix = parse_location(location)
     if remote:
@@ -80,7 +80,7 @@ async def lacks_directory(dr: DrContext, arguments: Mapping[str, str]) -> bool:
 async def find_truncation_warnings(dr: DrContext, repo: str, reader: Reader) -> list[str]:
     """Returns a warning for each policy whose newest backups or archive segments are missing."""
     repository, warnings = reader.repository, list[str]()
-    marked, shipped = await read_end_markers(repository), await repo_lock.archive_stamps(dr, repo)
+    marked, shipped = await read_end_markers(repository), await repo_lock.read_archive_stamps(dr, repo)
     cuts = {record.value.policy: record.value.cut async for record in runs(dr, repo).each()}
     for policy, last in {manifest.policy: manifest for manifest in await reader.manifests()}.items():
         ends = filter(None, (marked.get(policy), *archive_ends(shipped, policy)))

@@ -93,7 +93,7 @@ def repo_locks(dr: DrContext) -> Records[RepoLock]:
     return dr.records("backup.gate", RepoLock)
 
 
-async def claims(dr: DrContext, repo: str) -> RepoLock:
+async def read_claims(dr: DrContext, repo: str) -> RepoLock:
     """Returns the claims that are still valid."""
     record = await repo_locks(dr).find(repo)
     return _drop_stale_claims(dr, record.value, await _find_ended_jobs(dr, record.value)) if record else RepoLock()
@@ -107,9 +107,9 @@ def evicted_ends(dr: DrContext, repo: str) -> Records[ArchiveEnd]:
     return dr.records(f"backup.archive_end/{repo}", ArchiveEnd)
 
 
-async def archive_stamps(dr: DrContext, repo: str) -> dict[str, int]:
+async def read_archive_stamps(dr: DrContext, repo: str) -> dict[str, int]:
     """Returns the stamps that archives are known to have reached, by their folders."""
-    shipped, ends = (await claims(dr, repo)).shipped, evicted_ends(dr, repo).each()
+    shipped, ends = (await read_claims(dr, repo)).shipped, evicted_ends(dr, repo).each()
     return _merge_highest(
         shipped, {hold_folder(record.name, record.value.hold): record.value.stamp async for record in ends}
     )
@@ -123,7 +123,7 @@ async def acquire_shared(dr: DrContext, repo: str, job: RunningJob) -> None:
         waiting = {job_id: files for job_id, files in lock.waiting.items() if job_id != job.id}
         return replace(lock, jobs=tuple(sorted({*lock.jobs, job.id})), waiting=waiting)
 
-    if job.id not in (await claims(dr, repo)).jobs:
+    if job.id not in (await read_claims(dr, repo)).jobs:
         await _change(dr, repo, add_claim, fence=job.fence)
 
 

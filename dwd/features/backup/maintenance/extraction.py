@@ -17,7 +17,7 @@ from pathlib import Path
 from dwd.base.errors import AlreadyExists, Corrupt, PermissionDenied
 from dwd.base.versions import is_hidden_version
 from dwd.features.backup.core.saved import SavedVersion, Scope, VersionName
-from dwd.features.backup.repository.reader import Reader, named_key_states
+from dwd.features.backup.repository.reader import Reader, read_named_key_states
 from dwd.features.backup.repository.view import View
 from dwd.meta.core.control.rows import Standing
 from dwd.net.keys.data_keys import Scheme, decode_key_envelope, stream_cipher
@@ -45,7 +45,7 @@ async def current_objects(view: View, scope: Scope) -> AsyncIterator[SavedVersio
         yield newest
 
 
-async def plain_bytes(view: View, version: SavedVersion) -> AsyncIterator[Buffer]:
+async def read_plaintext(view: View, version: SavedVersion) -> AsyncIterator[Buffer]:
     """Yields the bytes that the client wrote. Raises Corrupt, and PermissionDenied for a customer's key."""
     if version.lacks_data:
         raise Corrupt("backup.incomplete", "its data was unreadable at backup time", hint="try another backup")
@@ -65,12 +65,12 @@ async def plain_bytes(view: View, version: SavedVersion) -> AsyncIterator[Buffer
     if version.inline is not None:
         yield unpack(version.inline, sealing.inline_packing, version.content.size)
     for block in version.blocks:
-        yield unpack(await view.block(block), block.packing, block.plain or block.length, block.within, block.salt)
+        yield unpack(await view.read_block(block), block.packing, block.plain or block.length, block.within, block.salt)
 
 
-async def disabled_keys(reader: Reader, view: View) -> set[str]:
-    """Returns the named keys that were last saved as disabled. Raises as `named_key_states`."""
-    states = await named_key_states(reader, view.manifest)
+async def read_disabled_keys(reader: Reader, view: View) -> set[str]:
+    """Returns the named keys that were last saved as disabled. Raises as `read_named_key_states`."""
+    states = await read_named_key_states(reader, view.manifest)
     return {name for name, state in states.items() if state is not Standing.ENABLED}
 
 
@@ -79,7 +79,7 @@ def named_key_of(version: SavedVersion) -> str:
     return decode_key_envelope(version.content.sealing).name
 
 
-def prepare(directory: Path) -> None:
+def create_empty_directory(directory: Path) -> None:
     """Makes the directory. Raises AlreadyExists unless it is empty, and StorageFailed."""
     try:
         directory.mkdir(mode=PRIVATE_DIRECTORY, parents=True, exist_ok=True)
@@ -90,12 +90,12 @@ def prepare(directory: Path) -> None:
 
 
 async def extract(view: View, version: SavedVersion, directory: Path) -> Path:
-    """Writes one object, whole or not at all, and returns its file. Raises as `plain_bytes`, and StorageFailed."""
+    """Writes one object, whole or not at all, and returns its file. Raises as `read_plaintext`, and StorageFailed."""
     try:
         with tempfile.TemporaryDirectory(prefix="_", dir=directory) as drafts:
             draft = Path(drafts) / "object"
             with draft.open("wb") as stream:
-                async for chunk in plain_bytes(view, version):
+                async for chunk in read_plaintext(view, version):
                     stream.write(chunk)
                 if stream.tell() != version.content.size:
                     raise Corrupt("backup.wrong_size", "the total size of its blocks does not match the object size")

@@ -23,7 +23,7 @@ from dwd.features.backup.repository.repository import Repository
 LOCK_KIND = "backup.lock"
 
 
-async def legal_hold(repository: Repository, manifest: Manifest) -> str:
+async def read_legal_hold(repository: Repository, manifest: Manifest) -> str:
     """Returns the reason for a legal hold, or "". It checks the file itself, because listings may be incomplete."""
     path = numbered_path("holds", manifest.number)
     try:

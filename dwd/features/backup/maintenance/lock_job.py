@@ -21,7 +21,7 @@ from dwd.features.backup.context import DrContext
 from dwd.features.backup.maintenance.legal_holds import LOCK_KIND, has_object_lock, list_backup_numbers
 from dwd.features.backup.maintenance.repo_scan import BATCH, process_in_batches
 from dwd.features.backup.repository.core.values import numbered_path
-from dwd.features.backup.repository.inventory import files_of
+from dwd.features.backup.repository.inventory import list_needed_files
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import Repository
 from dwd.meta.core.control.job_rows import JobArgument
@@ -112,7 +112,7 @@ async def _unlock_files(job: RunningJob, repository: Repository, number: int) ->
 async def _list_files(repository: Repository, number: int) -> set[str]:
     """Returns every file that a restore of the backup reads."""
     config = (await repository.load(numbered_path("locks", number))).decode()
-    return {config, *await files_of(repository, await Reader(repository).manifest(f"b{number}"))}
+    return {config, *await list_needed_files(repository, await Reader(repository).manifest(f"b{number}"))}
 
 
 async def _set_holds(job: RunningJob, repository: Repository, files: set[str], *, held: bool) -> Corrupt | None:

@@ -97,7 +97,7 @@ class PruneKind:
             pruning = await self._mark(job, repository, scan)
             await scan.list_target()
             await scan.recheck_damaged_files()
-            claims = await repo_lock.claims(dr, name)
+            claims = await repo_lock.read_claims(dr, name)
             pending = {segment for segment in claims.pending if scan.would_need(segment.path)}
             unfinished = (*claims.waiting.values(), *(segment.files for segment in pending))
             await scan.mark_unfinished([path for files in unfinished for path in files])
@@ -130,7 +130,9 @@ class PruneKind:
         await repo_lock.acquire_shared(dr, name, job)
         repository = await open_named(dr, name)
         scan = RepoScan(repository, job.report)
-        chain = await scan.scan_all(await read_manifest_digests(dr, name), await repo_lock.archive_stamps(dr, name))
+        chain = await scan.scan_all(
+            await read_manifest_digests(dr, name), await repo_lock.read_archive_stamps(dr, name)
+        )
         _require_intact(scan, from_json(PrunePlan, job.plan.details))
         async for run in runs(dr, name).each():
             if run.value.backup < chain.newest and await repository.target.exists(
@@ -163,14 +165,17 @@ class PruneKind:
     async def _mark(self, job: RunningJob, repository: Repository, scan: RepoScan) -> PrunePlan:
         """Marks the files to keep, honoring legal holds and longer retention set since the plan."""
         dr, name = self._dr, job.arguments["repo"]
-        chain = await scan.chain(await read_manifest_digests(dr, name))
+        chain = await scan.read_manifests(await read_manifest_digests(dr, name))
         current, _ = await plan_prune(dr, name, repository, chain, _parse_forget(job.arguments))
-        pruning, claims = current.restrict_to(from_json(PrunePlan, job.plan.details)), await repo_lock.claims(dr, name)
+        pruning, claims = (
+            current.restrict_to(from_json(PrunePlan, job.plan.details)),
+            await repo_lock.read_claims(dr, name),
+        )
         if owed := claims.owed:
             remove, end = sorted({*pruning.remove, *owed.remove}), sorted({*pruning.end, *owed.end})
             pruning = replace(pruning, remove=tuple(remove), end=tuple(end))
         staying = [manifest for manifest in chain.manifests if manifest.number not in pruning.remove]
-        await scan.mark(staying, await repo_lock.archive_stamps(dr, name), pruning.end)
+        await scan.mark(staying, await repo_lock.read_archive_stamps(dr, name), pruning.end)
         return pruning
 
     async def _wait_for_exclusive_lock(self, job: RunningJob) -> None:
@@ -188,7 +193,7 @@ class PruneKind:
         dr, name = self._dr, job.arguments["repo"]
         await repository.check_owner(dr.cluster)
         what = Withdrawal(remove=pruning.remove, end=pruning.end)
-        if (owed := (await repo_lock.claims(dr, name)).owed) is None:
+        if (owed := (await repo_lock.read_claims(dr, name)).owed) is None:
             try:
                 return await self._write_markers(job, repository, scan, what)
             except NoSpace as error:
@@ -274,7 +279,7 @@ async def _delete(job: RunningJob, repository: Repository, paths: Sequence[str])
 async def _delete_unused_files(job: RunningJob, repository: Repository, scan: RepoScan) -> str:
     """Deletes unused files and returns a summary. Files that do not belong to the repository are left alone."""
     target, deleted, freed, locked = repository.target, 0, 0, 0
-    await job.report(total=(await scan.total(needed=False))[1])
+    await job.report(total=(await scan.count_files(needed=False))[1])
 
     async def delete(file: ScannedFile) -> None:
         nonlocal deleted, freed, locked

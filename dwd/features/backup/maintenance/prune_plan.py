@@ -12,7 +12,7 @@ from dwd.base.units import counted, format_instant
 from dwd.features.backup.catalogue.entries import policies
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.retention import Retention, plan_retention
-from dwd.features.backup.maintenance.legal_holds import legal_hold, list_backup_numbers
+from dwd.features.backup.maintenance.legal_holds import list_backup_numbers, read_legal_hold
 from dwd.features.backup.repository.archive import is_ended
 from dwd.features.backup.repository.chain import Chain
 from dwd.features.backup.repository.core.values import Manifest, numbered_path
@@ -51,7 +51,7 @@ async def plan_prune(
     pinned |= dict.fromkeys(
         await list_backup_numbers(repository, "locks/") & {backup.number for backup in chain.manifests}, OBJECT_LOCK
     )
-    pinned |= {backup.number: LEGAL_HOLD for backup in chain.manifests if await legal_hold(repository, backup)}
+    pinned |= {backup.number: LEGAL_HOLD for backup in chain.manifests if await read_legal_hold(repository, backup)}
     await _check_forgettable(repository, chain, forget, pinned)
     reasons: dict[int, tuple[str, ...]] = {}
     bases: set[int] = set()

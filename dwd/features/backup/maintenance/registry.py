@@ -21,7 +21,7 @@ from dwd.features.backup.catalogue.entries import (
     target_locks,
     verify_results,
 )
-from dwd.features.backup.catalogue.lookup import require_repo, target_at
+from dwd.features.backup.catalogue.lookup import open_target_at, require_repo
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.maintenance.status import DEFAULT_SCHEDULES, PRUNE, WORKS, schedule_maintenance, schedule_name
 from dwd.features.backup.repository.archive import find_archive_end
@@ -70,12 +70,15 @@ async def add_repo(dr: DrContext, spec: RepoSpec, probe: Probe | None = None) ->
             "backup.repos", f"a cluster can have at most {REPOS_MAX} repositories", hint="remove a repository first"
         )
     repository = await _open_or_create(dr, spec, probe)
-    if old is not None and (old.value.location, repos(dr).secret(old)) != (spec.location, repository.key.secret):
+    if old is not None and (old.value.location, repos(dr).decrypt_secret(old)) != (
+        spec.location,
+        repository.key.secret,
+    ):
         raise taken
     read_only = spec.identity is not None and not spec.take_over
     for existing in known.values():  # a prune under one name would not wait for a run under the other
         copy = Path(existing.value.location) != Path(spec.location) and (read_only or existing.value.read_only)
-        if repos(dr).secret(existing) == repository.key.secret and not copy:
+        if repos(dr).decrypt_secret(existing) == repository.key.secret and not copy:
             raise AlreadyExists(
                 "backup.repo_exists",
                 f"this repository is already registered as {existing.name}",
@@ -117,7 +120,7 @@ async def record_archive_ends(dr: DrContext, name: str, repository: Repository) 
 async def remove_repo(dr: DrContext, name: str) -> None:
     """Forgets a repository and its history, and leaves its files. Raises NotFound, Conflict."""
     await require_repo(dr, name)
-    claims = await repo_lock.claims(dr, name)
+    claims = await repo_lock.read_claims(dr, name)
     users = [f"policy {record.name}" async for record in policies(dr).each() if record.value.repo == name]
     users += [f"job {job_name(job)}" for job in (*claims.jobs, claims.closed_by) if job]
     if users:
@@ -174,7 +177,7 @@ async def _open_or_create(dr: DrContext, spec: RepoSpec, probe: Probe | None) ->
         )
     for recipient in (*spec.recipients, *spec.escrows):
         wrap(recipient, b"")
-    target = await target_at(dr, spec.location)
+    target = await open_target_at(dr, spec.location)
     existing = await open_repository(target, spec.identity, scratch=dr.scratch) if spec.identity else None
     if isinstance(target, DirectoryTarget):
         await check_directory(dr, spec.location)

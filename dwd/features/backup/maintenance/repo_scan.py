@@ -18,13 +18,18 @@ from dwd.features.backup.repository.core.segments import (
     Segment,
     control_folder,
     hold_folder,
-    packs_needed,
     parse_archive_path,
     read_control_stamp,
+    read_segment_packs,
     shard_folder,
 )
 from dwd.features.backup.repository.core.values import Manifest, numbered_path, parse_path_number
-from dwd.features.backup.repository.inventory import check_file, files_of, is_needed_after, list_archive_entries
+from dwd.features.backup.repository.inventory import (
+    check_file,
+    is_needed_after,
+    list_archive_entries,
+    list_needed_files,
+)
 from dwd.features.backup.repository.repository import CONDEMNED, RESERVE, Repository
 from dwd.features.backup.repository.spool import ScratchDatabase
 from dwd.runtime.concurrency import for_each_concurrent
@@ -48,7 +53,7 @@ class ScannedFile:
     size: int
     users: str
 
-    def finding(self, error: DwError) -> str:
+    def describe_damage(self, error: DwError) -> str:
         """Returns the error's message together with the backups that need this file."""
         return f"{error.message} (needed by {self.users})"
 
@@ -105,12 +110,12 @@ class RepoScan:
 
     async def scan_all(self, written: Mapping[int, str], shipped: Mapping[str, int] | None = None) -> Chain:
         """Scans the whole repository in its current state."""
-        chain = await self.chain(written)
+        chain = await self.read_manifests(written)
         await self.mark(chain.manifests, shipped or {})
         await self.list_target()
         return chain
 
-    async def chain(self, written: Mapping[int, str]) -> Chain:
+    async def read_manifests(self, written: Mapping[int, str]) -> Chain:
         """Reads and checks the manifests. `written` maps backup numbers to the digests that the cluster recorded."""
         chain = await read_chain(self._repository, newest=max(written, default=0))
         for error in chain.damage:
@@ -166,7 +171,7 @@ class RepoScan:
                     paths += [*tree.packs, *(page.path for page in tree.pages)]
             elif path.startswith("partial/"):
                 with suppress(Corrupt):
-                    paths += packs_needed(await self._repository.load(path))
+                    paths += read_segment_packs(await self._repository.load(path))
             statement = "UPDATE files SET first = ?2, last = ?2 WHERE path = ?1 AND first IS NULL"
             await self._run(statement, ((needed, "an unfinished backup") for needed in paths))
 
@@ -182,7 +187,7 @@ class RepoScan:
             await self._list_folder(folder)
         async for file in self._select_files("size IS NULL" + " AND path NOT GLOB 'archive/*'" * self._archive_listed):
             error = make_unlisted_error(file.path) if await target.exists(file.path) else make_missing_error(file.path)
-            self._record_finding(error, file.finding(error))
+            self._record_finding(error, file.describe_damage(error))
 
     async def recheck_damaged_files(self) -> None:
         """Records the needed files that a content verification found damaged, unless they have been rewritten."""
@@ -195,7 +200,7 @@ class RepoScan:
         try:
             await check_file(self._repository, file.path)
         except (Corrupt, VersionRefused) as error:
-            self._record_finding(error, file.finding(error))
+            self._record_finding(error, file.describe_damage(error))
 
     def needed_files(self, after: str = "") -> AsyncIterator[ScannedFile]:
         """Yields the needed files that exist, in order."""
@@ -209,7 +214,7 @@ class RepoScan:
         """Yields in order the files that nothing needs."""
         return self._select_files("first IS NULL")
 
-    async def total(self, *, needed: bool) -> tuple[int, int]:
+    async def count_files(self, *, needed: bool) -> tuple[int, int]:
         """Returns the number and the bytes of the needed files, or of the others."""
         rows = await self._run("SELECT count(size), total(size) FROM files WHERE (first NOT NULL) = ?", [(needed,)])
         return rows[0][0], int(rows[0][1])
@@ -279,7 +284,11 @@ class RepoScan:
         async def read(what: Manifest | Segment | ControlEntry) -> None:
             try:
                 paths.update(
-                    await (self._list_segment_files(what) if isinstance(what, Segment) else files_of(repository, what))
+                    await (
+                        self._list_segment_files(what)
+                        if isinstance(what, Segment)
+                        else list_needed_files(repository, what)
+                    )
                 )
             except (Corrupt, VersionRefused) as error:
                 self._record_finding(error, f"{error.message} (needed by {user})")
@@ -294,7 +303,7 @@ class RepoScan:
         """Returns the files that a segment needs, and remembers which control state snapshot it references."""
         plain, archive = await self._repository.load(segment.path), (segment.policy, segment.hold)
         self._named[archive] = max(self._named.get(archive, 0), read_control_stamp(plain))
-        return [*packs_needed(plain), segment.path]
+        return [*read_segment_packs(plain), segment.path]
 
     async def _select_files(self, condition: LiteralString, after: str = "") -> AsyncIterator[ScannedFile]:
         statement = f"SELECT * FROM files WHERE path > ? AND {condition} ORDER BY path LIMIT ?"

@@ -77,7 +77,7 @@ async def schedule_maintenance(dr: DrContext, repo: str, work: str, cron: str, *
     await set_schedule(dr, name, kind=kind, arguments=arguments, timetable=timetable, asked_by=by)
 
 
-async def maintenance_status(dr: DrContext, repo: Kept[Repo]) -> list[MaintenanceStatus]:
+async def read_maintenance_status(dr: DrContext, repo: Kept[Repo]) -> list[MaintenanceStatus]:
     """Returns a status for each of WORKS. Scheduled work is overdue once it has missed two runs."""
     last = {record.name: record.value async for record in verify_results(dr, repo.name).each()}
     statuses = []

@@ -130,14 +130,14 @@ class _Verification:
         repository = await open_named(dr, self._repo)
         scan = RepoScan(repository, self._heartbeat_or_time_out)
         chain = await scan.scan_all(
-            await read_manifest_digests(dr, self._repo), await repo_lock.archive_stamps(dr, self._repo)
+            await read_manifest_digests(dr, self._repo), await repo_lock.read_archive_stamps(dr, self._repo)
         )
         if not deep:
             await scan.recheck_damaged_files()
         self._listed = [*scan.findings.values(), *find_incomplete_backups(chain)]
         for finding in self._listed:
             _log.warning("repository is damaged", repo=self._repo, finding=finding)
-        (files, size), (spare, spare_size) = await scan.total(needed=True), await scan.total(needed=False)
+        (files, size), (spare, spare_size) = await scan.count_files(needed=True), await scan.count_files(needed=False)
         if deep:
             await self._job.report(total=size)
             await self._read(repository, scan)
@@ -164,8 +164,8 @@ class _Verification:
                 await check_file(repository, file.path)
             except (Corrupt, VersionRefused) as error:
                 if file.path not in scan.findings:
-                    _log.warning("repository is damaged", repo=self._repo, finding=file.finding(error))
-                    findings = (*cursor.findings, file.finding(error)[:LINE_CHARACTERS_MAX])[:NAMED_MAX]
+                    _log.warning("repository is damaged", repo=self._repo, finding=file.describe_damage(error))
+                    findings = (*cursor.findings, file.describe_damage(error)[:LINE_CHARACTERS_MAX])[:NAMED_MAX]
                     cursor = replace(cursor, damaged=cursor.damaged + 1, findings=findings)
                 if owned:
                     await repository.mark_unusable(file.path)

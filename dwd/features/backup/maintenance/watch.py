@@ -7,7 +7,7 @@ import structlog
 from dwd.base.ids import CONTROL_GROUP
 from dwd.features.backup.catalogue.entries import REPO_KIND, repos
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.maintenance.status import MaintenanceStatus, maintenance_status
+from dwd.features.backup.maintenance.status import MaintenanceStatus, read_maintenance_status
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.worker import Progress
@@ -51,7 +51,7 @@ class VerifyWatch:
         dr, seen = self._dr, []
         if dr.meta.leads(CONTROL_GROUP) and dr.meta.view.has_records(REPO_KIND):
             async for repo in repos(dr).each():
-                seen += await maintenance_status(dr, repo)
+                seen += await read_maintenance_status(dr, repo)
         for alarm in {status.alarm for status in seen} - {"", *(status.alarm for status in self._seen)}:
             _log.warning("repository needs attention", alarm=alarm)
         self._seen = seen

@@ -121,7 +121,7 @@ async def load_segments(repository: Repository, segments: AsyncIterator[Segment]
             yield contents.pop(path)
 
 
-async def control_paths(repository: Repository, manifest: Manifest, stamp: Stamp, named: Stamp) -> list[str]:
+async def find_control_paths(repository: Repository, manifest: Manifest, stamp: Stamp, named: Stamp) -> list[str]:
     """Returns the path of the control state snapshot in effect at `stamp`, and that of the next snapshot if any.
 
     `named` is the stamp of the newest snapshot, up to `stamp`, that a segment references. Raises Corrupt if the

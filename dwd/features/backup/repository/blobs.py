@@ -22,7 +22,7 @@ from dwd.features.backup.repository.core.packs import (
     BLOBS_MAX,
     PACK_BYTES,
     BlobPlace,
-    pack_head,
+    build_pack_header,
     read_pack_table,
 )
 from dwd.features.backup.repository.repository import CONDEMNED, READS_AT_ONCE, READS_AT_ONCE_MAX, Repository
@@ -161,7 +161,7 @@ class BlobWriter:
 
     async def _write(self, pack: _Pack) -> None:
         key = self._repository.key
-        path, head = await asyncio.to_thread(pack_head, key, pack.boxes, secrets.token_bytes(SALT_BYTES))
+        path, head = await asyncio.to_thread(build_pack_header, key, pack.boxes, secrets.token_bytes(SALT_BYTES))
         _ = await self._repository.target.put(path, [head, *pack.boxes.values()])
         await self._repository.index.note(await asyncio.to_thread(read_pack_table, key, path, head))
         self._cache_presence(path, present=True)

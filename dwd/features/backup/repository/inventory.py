@@ -20,7 +20,7 @@ from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import Repository
 
 
-async def files_of(repository: Repository, what: Manifest | Segment | ControlEntry) -> list[str]:
+async def list_needed_files(repository: Repository, what: Manifest | Segment | ControlEntry) -> list[str]:
     """Returns the paths of the files that a manifest or archive entry needs, without reading any page.
 
     The path of the manifest or entry itself comes last.

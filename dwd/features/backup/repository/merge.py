@@ -16,7 +16,7 @@ _KEY = itemgetter(0)
 
 async def merge_changes(rows: list[Row], changes: Spool, after: bytes, last: bytes) -> AsyncIterator[list[Row]]:
     """Yields batches of rows with the changes applied, for the sort keys above `after` and up to `last`."""
-    while batch := await changes.batch(after, last):
+    while batch := await changes.read_batch(after, last):
         yield await asyncio.to_thread(apply_row_changes, _slice_rows(rows, after, batch[-1][0]), batch)
         after = batch[-1][0]
     if rest := _slice_rows(rows, after, last):

@@ -21,8 +21,8 @@ from dwd.features.backup.core.saved_control import SavedControl
 from dwd.features.backup.repository.archive import (
     FOR_EVER,
     SegmentWalk,
-    control_paths,
     find_archive_end,
+    find_control_paths,
     is_ended,
     load_segments,
 )
@@ -121,7 +121,7 @@ class Reader:
                     raise walk.hole or _make_not_covered_error(
                         f"the archive{whose} ends at {_format_stamp(walk.covered)}", _END_HINT
                     )
-            control = await control_paths(self.repository, manifest, stamp, named)
+            control = await find_control_paths(self.repository, manifest, stamp, named)
         return View(
             self.repository, manifest, stamp=stamp, tree=tree, changes=changes, packs=packs, control_paths=control
         )
@@ -174,7 +174,7 @@ class Reader:
         return manifest, stamp
 
 
-async def named_key_states(reader: Reader, manifest: Manifest) -> dict[str, Standing]:
+async def read_named_key_states(reader: Reader, manifest: Manifest) -> dict[str, Standing]:
     """Returns the most recently saved state of each named key.
 
     It reads the backups of every cluster and policy, because a cluster that wrote later may lack some keys.
@@ -184,7 +184,7 @@ async def named_key_states(reader: Reader, manifest: Manifest) -> dict[str, Stan
     repository = reader.repository
 
     async def read_states(base: Manifest, stamp: Stamp) -> tuple[Stamp, tuple[tuple[str, Standing], ...]]:
-        paths = await control_paths(repository, base, stamp, Stamp(0)) if base.positions else [base.control]
+        paths = await find_control_paths(repository, base, stamp, Stamp(0)) if base.positions else [base.control]
         return stamp, (await asyncio.to_thread(from_json, SavedControl, await repository.load(paths[-1]))).named_keys
 
     own, stamp = await reader.latest(policy=manifest.policy)

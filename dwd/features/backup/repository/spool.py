@@ -84,7 +84,7 @@ class Spool:
             lambda db: self._require_same_connection(db).executemany(statement, values).fetchall()
         )
 
-    async def batch(self, after: bytes, last: bytes = END) -> list[Row]:
+    async def read_batch(self, after: bytes, last: bytes = END) -> list[Row]:
         """Returns the next rows above `after` and up to `last`, about BATCH_BYTES at most."""
 
         def read(db: apsw.Connection) -> list[Row]:

@@ -84,7 +84,7 @@ class View:
             root = await asyncio.to_thread(content_root, batch, root)
         return root
 
-    async def block(self, block: SavedBlock) -> bytes:
+    async def read_block(self, block: SavedBlock) -> bytes:
         """Returns the bytes of a block as the cluster stored them, from any pack that has them whole."""
         index = self._repository.index
         failed: dict[str, DwError] = {}

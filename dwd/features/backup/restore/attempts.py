@@ -115,7 +115,7 @@ def list_open_restores(dr: DrContext) -> list[Attempt]:
     return [attempt for attempt in last if (job := view.job(attempt.job)) is None or job.state is not JobState.DONE]
 
 
-async def end(dr: DrContext, job: JobId) -> None:
+async def end_attempt(dr: DrContext, job: JobId) -> None:
     """Forgets the attempt of a job, if it made one. The last attempt at a restore closes the shared tracker."""
     known = {record.value.job: record.value async for record in _attempts(dr).each()}
     if attempt := known.pop(job, None):
@@ -127,7 +127,7 @@ async def end(dr: DrContext, job: JobId) -> None:
 async def end_all(dr: DrContext) -> None:
     """Closes every tracker, because releases before VERSION would keep them forever."""
     for job in [record.value.job async for record in _attempts(dr).each()]:
-        await end(dr, job)
+        await end_attempt(dr, job)
 
 
 class AttemptSweeper:
@@ -184,7 +184,7 @@ class AttemptSweeper:
             kept_ms = SETTLE_MS if record and record.value.ended_unix_ms else KEPT_DAYS * DAY_MS
             if dr.clock.unix_ms() < stamp_ms(row.updated if row else attempt.created) + kept_ms:
                 return
-            await end(dr, attempt.job)
+            await end_attempt(dr, attempt.job)
 
 
 async def _close(dr: DrContext, attempt: Attempt, tracker: JobId) -> None:

@@ -7,7 +7,15 @@ from collections.abc import Iterable, Iterator
 
 from dwd.features.backup.core.saved_control import SavedEntity
 from dwd.meta.core.control.commands import ChangeIam
-from dwd.meta.core.control.iam.entities import BUILT_IN_POLICIES, CREATED, GENERATION, Attributes, Entity, Verb, edit_of
+from dwd.meta.core.control.iam.entities import (
+    BUILT_IN_POLICIES,
+    CREATED,
+    GENERATION,
+    Attributes,
+    Entity,
+    Verb,
+    build_edit,
+)
 from dwd.meta.view import ControlView
 
 
@@ -31,7 +39,7 @@ class IamRestore:
                 self._restored.add(entity.kind.reference(entity.name))
                 if not present:  # sessions that were revoked after the backup stay revoked
                     saved |= {GENERATION: secrets.token_hex(8)} if GENERATION in saved else {}
-                    yield ChangeIam(edits=(edit_of(entity.kind, entity.name, saved, Verb.CREATE),))
+                    yield ChangeIam(edits=(build_edit(entity.kind, entity.name, saved, Verb.CREATE),))
 
     def find_missing_reference(self, attributes: Attributes) -> str:
         """Names a referenced entity that was not restored as saved, or returns an empty string."""

@@ -20,11 +20,11 @@ from dwd.features.backup.catalogue.lookup import find_truncation_warnings
 from dwd.features.backup.core.saved import VersionName
 from dwd.features.backup.core.saved_control import SavedBucket, SavedControl
 from dwd.features.backup.repository.archive import FOR_EVER
-from dwd.features.backup.repository.reader import named_key_states
+from dwd.features.backup.repository.reader import read_named_key_states
 from dwd.features.backup.repository.view import View
 from dwd.features.backup.restore import attempts, history, records
 from dwd.features.backup.restore.core.items import Item, check_name, fitted
-from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, parse_spec, time_of
+from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, format_stamp_time, parse_spec
 from dwd.features.backup.restore.history import Proof, Restoration, restorations
 from dwd.features.backup.restore.planner import (
     BEGIN,
@@ -36,7 +36,7 @@ from dwd.features.backup.restore.planner import (
 )
 from dwd.features.backup.restore.progress import clear_pending_state, manual_steps, pending_restores
 from dwd.features.backup.restore.settings import Settings
-from dwd.features.backup.restore.source import Source, requested_view
+from dwd.features.backup.restore.source import Source, open_requested_view
 from dwd.features.backup.restore.sources import Sources
 from dwd.features.backup.restore.verifier import RestoreVerifier, add_saved_versions
 from dwd.features.backup.restore.version_writer import VersionWriter, iter_latest_pending
@@ -110,12 +110,12 @@ class RestoreKind:
         """Opens the requested backup state. If the archive ends too early, flushes it and tries once more."""
         reader = await self._sources.reader(spec.repo)
         try:
-            return await requested_view(reader, spec)
+            return await open_requested_view(reader, spec)
         except NotFound as error:
             if spec.at is None or error.code != "repository.not_covered":
                 raise
             await self._flush(spec.repo, spec.at)
-            return await requested_view(reader, spec)
+            return await open_requested_view(reader, spec)
 
     async def _plan(self, spec: RestoreSpec, view: View) -> JobPlan:
         earlier = await attempts.find_earlier_attempts(self._dr, spec)
@@ -163,7 +163,7 @@ class RestoreKind:
                 hint="run the restore again",
             )
         for attempt in (*record.earlier.jobs, job.id):
-            await attempts.end(self._dr, attempt)
+            await attempts.end_attempt(self._dr, attempt)
         await self._save_record(job, replace(record, ended_unix_ms=self._dr.clock.unix_ms()))
         await history.trim(self._dr)
         if proof.unsaved:
@@ -178,7 +178,7 @@ class RestoreKind:
                 hint="restore those keys from another backup; pass --overwrite if delete markers hide them",
             )
         result = (
-            f"restored the state as of {time_of(record.recovered)}; versions read back and verified: "
+            f"restored the state as of {format_stamp_time(record.recovered)}; versions read back and verified: "
             f"{proof.proven:,} ({format_bytes(proof.proven_bytes)}), root {proof.restored_root}"
         )
         if not whole:
@@ -207,8 +207,8 @@ class RestoreKind:
         await clear_pending_state(dr, job, spec)
         await self.cancelled(job)
         for attempt in await attempts.list_ended_attempts(dr, spec, before=job.id):
-            await attempts.end(dr, attempt.job)
-        await attempts.end(dr, job.id)
+            await attempts.end_attempt(dr, attempt.job)
+        await attempts.end_attempt(dr, job.id)
         started = (await dr.jobs.get(job.id, deadline=dr.deadline())).created
         record = Restoration(job=job.id, repo=spec.repo, backup="", recovered=Stamp(0), started=started)
         await self._save_record(job, replace(record, ended_unix_ms=dr.clock.unix_ms()))
@@ -224,9 +224,9 @@ class RestoreKind:
                 raise
             raise upgrade_pending_error() from error  # the shards of a new cluster reach the version in a moment
         for attempt in await attempts.list_ended_attempts(dr, spec, before=job.id) if spec.fresh else ():
-            await attempts.end(dr, attempt.job)
+            await attempts.end_attempt(dr, attempt.job)
         await repo_lock.acquire_shared(dr, spec.repo, job)
-        view = await requested_view(await self._sources.reader(spec.repo), spec)
+        view = await open_requested_view(await self._sources.reader(spec.repo), spec)
         manifest = view.manifest
         entire = spec.versions is VersionChoice.ALL and spec.scope.covers(manifest.scope.bucket, manifest.scope.prefix)
         record = Restoration(
@@ -250,7 +250,7 @@ class RestoreKind:
         for row in dr.meta.view.deleting_buckets():
             if row.name in targets:
                 raise _make_deleting_error(row)
-        await self._execute(job, settings.commands(control), settings)
+        await self._execute(job, settings.plan_commands(control), settings)
         if settings.with_accounts and not spec.scope.bucket:
             await dr.meta.refresh_view(deadline=dr.deadline())
             await records.restore_records(dr, job, control)
@@ -275,7 +275,7 @@ class RestoreKind:
         if not lacking:
             return control
         try:
-            newest = await named_key_states(await self._sources.reader(source.spec.repo), source.view.manifest)
+            newest = await read_named_key_states(await self._sources.reader(source.spec.repo), source.view.manifest)
         except (Corrupt, NotFound, VersionRefused) as error:
             settings.notes.append(
                 f"cannot determine which named keys were disabled after the restore point: {error.message}"

@@ -16,7 +16,7 @@ from dwd.base.units import counted, format_bytes, format_duration
 from dwd.base.versions import Versioning
 from dwd.features.backup.core.saved import SavedBlock, Scope
 from dwd.features.backup.restore.core.items import Item, check_name, fitted, look_alike
-from dwd.features.backup.restore.core.spec import RestoreSpec, VersionChoice, time_of
+from dwd.features.backup.restore.core.spec import RestoreSpec, VersionChoice, format_stamp_time
 from dwd.features.backup.restore.settings import Settings
 from dwd.features.backup.restore.source import Source
 from dwd.features.backup.restore.version_writer import BLOCKS_AT_ONCE
@@ -67,14 +67,14 @@ async def plan_restore(source: Source) -> JobPlan:
     control = await source.control()
     for saved in control.buckets:
         require_restorable(source.dr.meta.view, spec.bucket_for(saved.name))
-    new_buckets = sum(isinstance(command, CreateBucket) for command in settings.commands(control))
+    new_buckets = sum(isinstance(command, CreateBucket) for command in settings.plan_commands(control))
     survey = await _survey_backup(source)
     empty = not survey.versions and not survey.unsaved and spec.versions is not VersionChoice.NONE
     if spec.scope.bucket and empty and (spec.scope.prefix or not control.buckets):
-        message = f"nothing to restore in {_format_scope(spec.scope)} as of {time_of(view.stamp)}"
+        message = f"nothing to restore in {_format_scope(spec.scope)} as of {format_stamp_time(view.stamp)}"
         raise NotFound("restore.not_in_backup", message, hint="specify an earlier time with --at")
     estimates = (
-        f"state as of {time_of(view.stamp)}, from backup {view.manifest.id} of {_format_scope(view.manifest.scope)}",
+        f"state as of {format_stamp_time(view.stamp)}, from backup {view.manifest.id} of {_format_scope(view.manifest.scope)}",
         f"buckets to create: {new_buckets:,}",
         *_describe_survey(spec, survey),
         *await _estimate_duration(source, survey),
@@ -100,7 +100,7 @@ def require_restorable(view: ControlView, bucket: str) -> None:
         raise SafetyRefused(
             "restore.strong", message, hint="restore to another bucket with --to-bucket, or turn `strong` off"
         )
-    if (federation := view.federation()) and not (settings := view.replication(bucket)).holds_all(federation.own):
+    if (federation := view.federation()) and not (settings := view.replication(bucket)).is_full_replica(federation.own):
         raise wrong_region_error(federation, settings, bucket)
 
 
@@ -172,7 +172,7 @@ async def _estimate_duration(source: Source, survey: _Survey) -> tuple[str, ...]
         return ()
 
     async def read(block: SavedBlock) -> None:
-        await source.view.block(block)
+        await source.view.read_block(block)
 
     clock = source.dr.clock
     try:
@@ -226,7 +226,7 @@ def _describe_survey(spec: RestoreSpec, survey: _Survey) -> Iterator[str]:
         f"to be written: {survey.missing:,} ({format_bytes(survey.missing_bytes)})"
     )
     if survey.lost:
-        size, newest = format_bytes(survey.lost_bytes), time_of(Stamp(survey.lost_newest))
+        size, newest = format_bytes(survey.lost_bytes), format_stamp_time(Stamp(survey.lost_newest))
         yield (
             f"existing objects that will be PERMANENTLY LOST: {survey.lost:,} ({size}), the newest written at {newest}"
         )

@@ -15,7 +15,7 @@ from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.control_kinds import PAUSED
 from dwd.features.backup.core.saved_control import SavedControl
 from dwd.features.backup.restore.attempts import list_open_restores
-from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, parse_spec, time_of
+from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, format_stamp_time, parse_spec
 from dwd.features.backup.restore.planner import OBJECTS
 from dwd.features.backup.restore.records import paused_summary
 from dwd.features.backup.restore.settings import ACTING
@@ -142,7 +142,7 @@ def _list_tasks(source: Source, control: SavedControl) -> Iterator[str]:
         yield from map(describe_manual_step, control.records.left_out)
     if spec.is_of_latest:
         yield (
-            f"check that the old cluster backed up nothing after {time_of(source.view.stamp)}: an outdated "
+            f"check that the old cluster backed up nothing after {format_stamp_time(source.view.stamp)}: an outdated "
             "copy of a repository also looks complete"
         )
     for key, value in control.local_settings:

@@ -17,7 +17,7 @@ from dwd.features.alerting.engine.core.values import Head
 from dwd.features.alerting.engine.store import HEAD, OPEN
 from dwd.features.backup.catalogue.entries import REPO_KIND
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.control import decrypt_record, record_rows
+from dwd.features.backup.control import decrypt_record, iter_local_records
 from dwd.features.backup.core.control_kinds import PAUSED
 from dwd.features.backup.core.saved_control import SavedControl, SavedRecord
 from dwd.features.backup.saved_kinds import saved_kind
@@ -49,7 +49,7 @@ async def restore_records(dr: DrContext, job: RunningJob, control: SavedControl)
 async def list_paused_records(dr: DrContext, when: Resumed | None = None) -> list[SavedRecord]:
     """Returns the paused records, under the paths that they will have."""
     await dr.meta.refresh_view(deadline=dr.deadline())
-    records = [decrypt_record(dr, row) async for row in record_rows(dr, PAUSED)]
+    records = [decrypt_record(dr, row) async for row in iter_local_records(dr, PAUSED)]
     named = (replace(record, path=record.path.removeprefix(_PAUSED)) for record in records)
     return [record for record in named if (rule := saved_kind(record.path)) and when in {None, rule.resumed}]
 

@@ -44,10 +44,10 @@ from dwd.meta.core.control.commands import (
     SetUserState,
 )
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
-from dwd.meta.core.control.iam.entities import Entity, edit_of
+from dwd.meta.core.control.iam.entities import Entity, build_edit
 from dwd.meta.core.control.rows import AccessKeyRow, BucketRow, NamedKeyRow, Standing, UserRow
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
-from dwd.meta.core.control.settings.compatible import commands_for
+from dwd.meta.core.control.settings.compatible import build_setting_commands
 from dwd.net.keys import access_keys, remote_keys
 from dwd.net.keys.data_keys import NAMED_PURPOSE, OpenedKeys, new_key
 from dwd.net.keys.vault import is_in_vault
@@ -72,7 +72,7 @@ class Settings:
         self.notes: list[str] = []
         self._iam = IamRestore(self._view, self.notes)
 
-    def commands(self, control: SavedControl) -> Iterator[ControlCommand]:
+    def plan_commands(self, control: SavedControl) -> Iterator[ControlCommand]:
         for name, status in control.named_keys:
             key = self._view.named_key(name)
             is_unprotected = self.is_new(key) and not (key and is_in_vault(key.sealed_key)) and not self._spec.drill
@@ -248,7 +248,7 @@ class Settings:
 
     def _change(self, edits: list[SettingEdit]) -> Iterator[ControlCommand]:
         change = ChangeSettings(edits=tuple(edits), by="restore", reason=f"restored from repository {self._spec.repo}")
-        yield from commands_for(change, self._dr.meta.version(CONTROL_GROUP)) if edits else ()
+        yield from build_setting_commands(change, self._dr.meta.version(CONTROL_GROUP)) if edits else ()
 
     def _restore_user(self, user: SavedUser) -> Iterator[ControlCommand]:
         row, ring = self._view.user(user.name), self._dr.ring.for_purpose(access_keys.PURPOSE)
@@ -268,12 +268,12 @@ class Settings:
             self.notes.append(f"user {user.name} is disabled, without keys or policies: its {lacking} is not restored")
             return
         if user.iam and self.is_new(row):
-            yield ChangeIam(edits=(edit_of(Entity.USER, user.name, dict(user.iam)),))
+            yield ChangeIam(edits=(build_edit(Entity.USER, user.name, dict(user.iam)),))
         for key in user.keys:
             if self.is_new(self._view.access_key(key.access_key).key):
-                sealed = ring.seal(key.secret, context=access_keys.context_of(key.access_key))
+                sealed = ring.seal(key.secret, context=access_keys.secret_context(key.access_key))
                 create = CreateAccessKey(access_key=key.access_key, user=user.name, sealed_secret=sealed)
-                limits = edit_of(Entity.KEY, key.access_key, dict(key.iam))
+                limits = build_edit(Entity.KEY, key.access_key, dict(key.iam))
                 yield ChangeIam(edits=(limits,), key=create) if key.iam else create
                 if key.standing is not Standing.ENABLED:
                     yield SetAccessKeyState(access_key=key.access_key, standing=key.standing)
@@ -318,7 +318,7 @@ def remote_command(dr: DrContext, saved: SavedRemote) -> SetRemote:
         source=row.source,
         profile=row.profile,
         access_key=row.access_key,
-        sealed_keys=saved.keys and ring.seal(saved.keys, context=remote_keys.context_of(row.name)),
+        sealed_keys=saved.keys and ring.seal(saved.keys, context=remote_keys.remote_key_context(row.name)),
         changed_by=row.changed_by,
     )
 

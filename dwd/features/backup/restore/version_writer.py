@@ -179,7 +179,7 @@ def encrypt_for_cluster(source: Source, row: BucketRow, item: Item) -> tuple[Con
 
 async def fetch(source: Source, block: SavedBlock) -> Piece:
     """Reads a block from the repository. Raises Corrupt, and what its target raises."""
-    data = await source.view.block(block)
+    data = await source.view.read_block(block)
     return Piece(
         data=data, wire_packing=0, length=block.length, crc32c=block.crc32c, plain=block.plain, packing=block.packing
     )

@@ -35,7 +35,7 @@ from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.records import Records, retry_on_conflict
 from dwd.net.middleware.current import record_audit_change
-from dwd.objects.context import Context, fresh_bucket
+from dwd.objects.context import Context, read_current_bucket
 from dwd.objects.core.object_lock import LockRule, encode_rule
 from dwd.objects.documents import read_document, require_control_version, store_document
 from dwd.runtime.turns import run_in_steps
@@ -223,7 +223,7 @@ class Classifier:
             return _Stored(value=record.value, revision=record.revision)
         if name == ALL_BUCKETS:
             return _Stored(value=UNCLASSIFIED)
-        row = await fresh_bucket(self._context, name, deadline=self._deadline())
+        row = await read_current_bucket(self._context, name, deadline=self._deadline())
         document = await read_document(self._context, name, CLASSIFICATION, deadline=self._deadline())
         return _Stored(value=decode_classification(document), row=row, document=document)
 

@@ -98,7 +98,7 @@ class KeyAges:
             raise PermissionDenied(KEY_TOO_OLD, message, hint=RENEWALS[KeyKind.ACCESS_KEY])
 
 
-def libraries(provider: Provider | None) -> tuple[LibraryFacts, ...]:
+def describe_libraries(provider: Provider | None) -> tuple[LibraryFacts, ...]:
     """Describes the crypto libraries of this process.
 
     `provider` is the FIPS provider of Python's OpenSSL. Whether the other libraries use it cannot be detected.

@@ -97,7 +97,7 @@ class CheckStore:
             for check in checks_of(scope.framework)
         )
 
-    async def spans(
+    async def read_periods(
         self, scope: Scope, *, from_ms: int, to_ms: int, corrections: Mapping[CheckId, Sequence[Sequence[Entry]]] = {}
     ) -> Mapping[CheckId, tuple[StatePeriod, ...]]:
         """Returns, for every check of the framework, spans that cover the period without holes, oldest first.

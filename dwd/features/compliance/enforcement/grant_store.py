@@ -21,7 +21,7 @@ from dwd.features.compliance.enforcement.core.grants import (
     Need,
     Purpose,
     Review,
-    choose,
+    choose_grant,
 )
 from dwd.features.compliance.enforcement.core.switches import refusal
 from dwd.features.compliance.enforcement.verified_records import VerifiedRecords
@@ -53,7 +53,7 @@ class GrantStore:
         self.canary_grant: Grant | None = None
         """The grant of a running self-test. Like its key holders, it exists only on this node."""
 
-    def person(self, who: str, credential: str) -> Holder | None:
+    def find_person(self, who: str, credential: str) -> Holder | None:
         """Returns the person behind a request: an operator's certificate names one, and a key must be assigned."""
         if who.startswith("operator/"):
             return Holder(person=who.removeprefix("operator/"))
@@ -61,7 +61,7 @@ class GrantStore:
 
     def require_person(self, request: Request, framework: Framework) -> Holder:
         """Returns the person behind the request. Raises PermissionDenied for a key that is not assigned to anyone."""
-        if holder := self.person(request.who, request.credential):
+        if holder := self.find_person(request.who, request.credential):
             return holder
         what = f"{request.credential} is not assigned to a person, so it counts as shared"
         hint = f"give each person a key, and run `dwctl compliance key assign {request.credential} PERSON`"
@@ -72,7 +72,7 @@ class GrantStore:
         grants, canary = self._list_active(self.grants, need), self.canary_grant
         if canary is not None and (canary.bucket, canary.person) == (need.bucket, need.person):
             grants.append(canary)
-        return choose(need, grants, lambda: self._list_active(self.emergencies, need))
+        return choose_grant(need, grants, lambda: self._list_active(self.emergencies, need))
 
     async def assign(self, credential: str, person: str, purpose: Purpose | None, *, by: str) -> Holder:
         """Assigns an access key or a token to a person. Raises InvalidArgument, NotFound, Conflict."""

@@ -130,7 +130,7 @@ class SettingsWatch:
         stored = {row.name: row.value for row in rows if self._is_setting(row) and not self._is_orphan(row.name)}
         return baseline and advance_baseline(baseline, history, self._is_orphan), stored
 
-    def drift(self) -> str:
+    def describe_drift(self) -> str:
         """Describes a direct database edit of the settings on any node, or returns an empty string."""
         view = self._meta.view
         topology = view.topology()

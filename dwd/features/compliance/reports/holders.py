@@ -18,7 +18,7 @@ from dwd.features.compliance.enforcement.grant_store import GrantStore
 from dwd.features.compliance.reports.core.reviews import EVERYONE, Entry
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import ChangeIam, ControlCommand, RevokeApiToken, RevokeOperator, SetUserState
-from dwd.meta.core.control.iam.entities import CLAIMS, CREATED, DISABLED, GENERATION, YES, Entity, edit_of
+from dwd.meta.core.control.iam.entities import CLAIMS, CREATED, DISABLED, GENERATION, YES, Entity, build_edit
 from dwd.meta.core.control.queries import ListAccessKeys, ListApiTokens, ListOperators, ListUsers
 from dwd.meta.core.control.rows import ApiTokenRow, OperatorRow, Role, Standing, UserRow
 from dwd.meta.view import ControlView
@@ -26,7 +26,7 @@ from dwd.objects.access.acl import PUBLIC, Group
 from dwd.objects.access.decide import BucketRules
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.principals import ROLE
-from dwd.objects.access.stored_format import bucket_rules
+from dwd.objects.access.stored_format import parse_bucket_rules
 from dwd.runtime.turns import run_in_steps
 
 CANARY = "dwd:review-"
@@ -47,7 +47,7 @@ class Holders:
     ) -> None:
         self._meta, self._clock, self._access, self._scope_of = meta, clock, access, scope_of
 
-    async def accounts(self) -> list[Entry]:
+    async def list_accounts(self) -> list[Entry]:
         """Returns the operators, users, roles and tokens that are in force, with their rights."""
         now_ms = self._clock.unix_ms()
         operators = (await self._meta.read(ListOperators(), deadline=self._deadline())).operators
@@ -66,7 +66,7 @@ class Holders:
 
     async def list_all_access(self) -> list[Entry]:
         """Returns the accounts with their keys and their rights to buckets, and what buckets grant to everyone."""
-        accounts, granted = await self.accounts(), await self._collect_bucket_rights()
+        accounts, granted = await self.list_accounts(), await self._collect_bucket_rights()
         accounts += [Entry(holder=EVERYONE, rights=())] if granted[EVERYONE] else []
         owners = {key: holder.person async for key, holder in self._access.holders.each()}
         entries = []
@@ -91,7 +91,7 @@ class Holders:
             "operator": RevokeOperator(name=entry.name),
             "user": SetUserState(name=entry.name, standing=Standing.DISABLED),
             "role": ChangeIam(
-                edits=(edit_of(Entity.ROLE, entry.name, {DISABLED: YES, GENERATION: secrets.token_hex(8)}),)
+                edits=(build_edit(Entity.ROLE, entry.name, {DISABLED: YES, GENERATION: secrets.token_hex(8)}),)
             ),
             "token": RevokeApiToken(token=entry.name),
         }
@@ -103,7 +103,7 @@ class Holders:
         with_acls = defaultdict[str, list[str]](list)
         for page in view.bucket_pages():
             for row in page:
-                rules = await run_in_steps(bucket_rules(row.name, row.owner, view.documents(row.name)))
+                rules = await run_in_steps(parse_bucket_rules(row.name, row.owner, view.documents(row.name)))
                 for holder, right in _list_grants(row.name, rules):
                     granted[holder].append(right)
                 if rules.ownership is not Ownership.ENFORCED:

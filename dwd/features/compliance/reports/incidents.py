@@ -106,7 +106,7 @@ class Incidents:
 
         return await retry_on_conflict("incidents", attempt)
 
-    async def show(self, name: str) -> tuple[Incident, Timeline]:
+    async def get_with_timeline(self, name: str) -> tuple[Incident, Timeline]:
         """Returns an incident and its timeline, with the events up to now if it is open. Raises NotFound."""
         incident, stored = await self._find(name)
         return incident, stored.value if incident.status == CLOSED else await self._add_events(incident, stored.value)
@@ -121,7 +121,7 @@ class Incidents:
         for incident in still_open.values():
             yield incident
 
-    async def latest(self, most: int, *, closed: bool) -> tuple[list[Incident], bool]:
+    async def list_latest(self, most: int, *, closed: bool) -> tuple[list[Incident], bool]:
         """Returns the last `most` incidents in the reverse order of `each`, and whether there are more."""
         newest: deque[Incident] = deque(maxlen=most + 1)
         async for incident in self.each(closed=closed):

@@ -32,7 +32,7 @@ from dwd.features.compliance.reports.core.reviews import (
     Review,
     Stage,
     check_review_schedule,
-    decisions_when_due,
+    decide_overdue_entries,
     reason_to_spare,
 )
 from dwd.features.compliance.reports.holders import CANARY, Holders
@@ -89,7 +89,7 @@ class Reviews:
         """Returns all reviews, oldest first."""
         return [record.value.review async for record in self._heads.each()]
 
-    async def show(self, name: str) -> tuple[Review, list[Entry]]:
+    async def get_with_entries(self, name: str) -> tuple[Review, list[Entry]]:
         """Returns a review and its entries. Raises NotFound."""
         head = await self._heads.find(_to_key(name))
         if head is None:
@@ -143,7 +143,7 @@ class Reviews:
         head = await self._find_open_head()
         pages = await self._read_pages(head)
         chosen = _select_undecided(_flatten_pages(pages), holders, Decision.EXPIRING, Decision.EXPIRED, Decision.GONE)
-        staying = [account for account in await self.holders.accounts() if account.holder not in holders]
+        staying = [account for account in await self.holders.list_accounts() if account.holder not in holders]
         for entry in chosen:
             if why := reason_to_spare(entry, staying):
                 hint = "attest the access, or resolve this first"
@@ -163,7 +163,7 @@ class Reviews:
         if self._clock.unix_ms() < head.value.review.due_unix_ms:
             return
         pages = await self._read_pages(head)
-        decisions = decisions_when_due(_flatten_pages(pages), await self.holders.accounts())
+        decisions = decide_overdue_entries(_flatten_pages(pages), await self.holders.list_accounts())
         await self._settle(head, await self._record_decisions(pages, decisions, by=CLUSTER), ())
 
     async def _record_decisions(self, pages: _Pages, decisions: dict[str, tuple[Decision, str]], *, by: str) -> _Pages:
@@ -180,7 +180,7 @@ class Reviews:
 
     async def _settle(self, head: Kept[_Head], pages: _Pages, shown: Collection[str]) -> tuple[Review, list[Entry]]:
         """Revokes the expiring access, and finishes the review if nothing is left to decide."""
-        in_force = {(entry.holder, entry.created) for entry in await self.holders.accounts()}
+        in_force = {(entry.holder, entry.created) for entry in await self.holders.list_accounts()}
         for name, page in pages.items():
             expiring = (entry for entry in page.entries if entry.decision is Decision.EXPIRING)
             ended = {entry.holder: await self._revoke(head.value.review, entry, in_force) for entry in expiring}
@@ -309,7 +309,7 @@ class ReviewWatch:
         try:
             with suppress(AlreadyExists):  # an earlier self-test was interrupted
                 await self._meta.control(CreateUser(name=name, admin=False), deadline=self._deadline())
-            if decisions_when_due([canary], [canary])[canary.holder][0] is Decision.EXPIRING:
+            if decide_overdue_entries([canary], [canary])[canary.holder][0] is Decision.EXPIRING:
                 await self._reviews.holders.end(canary)
             user = (await self._meta.read(GetUser(name=name), deadline=self._deadline())).user
         finally:

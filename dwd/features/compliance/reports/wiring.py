@@ -24,9 +24,9 @@ def reviews_of(context: FeatureContext) -> Reviews:
     return Reviews(meta, clock, context.get(AuditContext).recorder, holders)
 
 
-def review_watch(context: FeatureContext) -> ReviewWatch:
+def build_review_watch(context: FeatureContext) -> ReviewWatch:
     return ReviewWatch(reviews_of(context), context.meta, context.clock, context.cluster)
 
 
 def workers(context: FeatureContext) -> tuple[ReviewWatch]:
-    return (review_watch(context),)
+    return (build_review_watch(context),)

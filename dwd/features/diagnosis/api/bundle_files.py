@@ -36,7 +36,7 @@ CALLED_MAX = 16
 TASKS_MAX = 5_000
 
 
-async def bundle_file(context: FeatureContext, node: NodeId, name: str) -> pb.Piece:
+async def fetch_bundle_file(context: FeatureContext, node: NodeId, name: str) -> pb.Piece:
     """Builds the file locally, or fetches it from `node`. Raises NotFound and RPC errors."""
     if node != context.node:
         stub = stub_of(context, node, ChannelKind.URGENT if name == MACHINE else ChannelKind.BULK)
@@ -78,12 +78,12 @@ async def _probe_peer(context: FeatureContext, row: NodeRow) -> str:
 
 
 async def _dump_metrics(_context: FeatureContext) -> bytes:
-    await increments.gather()
+    await increments.gather_process_metrics()
     return b"".join(await run_in_steps(render()))
 
 
 async def _dump_stacks(_context: FeatureContext) -> bytes:
-    return stacks().encode()
+    return format_stacks().encode()
 
 
 async def _dump_log(_context: FeatureContext) -> bytes:
@@ -103,7 +103,7 @@ _MAKERS: Mapping[str, Callable[[FeatureContext], Awaitable[bytes]]] = {
 }
 
 
-def stacks() -> str:
+def format_stacks() -> str:
     """Returns the stacks of this process's threads and tasks. It shows no value of any variable.
 
     Lists each distinct stack once, innermost frame last, with its count. Call it on the event loop.

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1.diagnosis_pb2_grpc import DiagnosisAsyncStub
 
 
-async def show_links(context: FeatureContext) -> pb.ShowLinksReply:
+async def collect_links(context: FeatureContext) -> pb.ShowLinksReply:
     """Collects the link tests of all nodes. Raises Unavailable without a local copy of the control group."""
     by_node: dict[str, pb.NodeLinks] = {}
 
@@ -50,7 +50,7 @@ async def probe_local_links(context: FeatureContext) -> pb.NodeLinks:
     peers = {row.node for row in neighbours(context, TESTED_MAX)}
 
     async def test_link(peer: NodeId) -> pb.NodeLink:
-        route = await context.routes.test(peer) if peer in peers else detours[peer]
+        route = await context.routes.probe_node(peer) if peer in peers else detours[peer]
         if route is None:
             return pb.NodeLink(to=name_of(context, peer), state="unreachable")
         via = "" if route.via is None else name_of(context, route.via)

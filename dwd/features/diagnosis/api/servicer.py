@@ -20,14 +20,14 @@ from dwd.api.admin.rpc.shards import ShardsServicer
 from dwd.api.admin.rpc.status import cluster_status
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.ids import NodeId, hex_id
-from dwd.features.alerting.api.queries import worst_alerts
+from dwd.features.alerting.api.queries import list_worst_alerts
 from dwd.features.alerting.wiring import alert_service
 from dwd.features.context import FeatureContext
 from dwd.features.diagnosis.api import bundle_files, links, sources
 from dwd.features.diagnosis.api.bundle_files import PIECE_SECONDS
 from dwd.features.diagnosis.api.links import stub_of
 from dwd.features.diagnosis.api.measurer import Measurer
-from dwd.features.diagnosis.core.doctor import Result, all_checks, examine
+from dwd.features.diagnosis.core.doctor import Result, all_checks, evaluate_checks
 from dwd.features.diagnosis.core.facts import Facts, Source
 from dwd.features.diagnosis.points import DOCTOR_CHECKS
 from dwd.meta.core.control.events.commands import ListEvents
@@ -41,13 +41,13 @@ from dwd.runtime.observability import increments, metrics
 
 SOURCE_SECONDS = PIECE_SECONDS + 2.0
 _SOURCES: Mapping[Source, Callable[[FeatureContext], Awaitable[sources.Addition]]] = {
-    Source.STATUS: sources.status,
-    Source.MACHINES: sources.machines,
-    Source.PORTS: sources.ports,
-    Source.DEVICES: sources.devices,
-    Source.WORKERS: sources.workers,
+    Source.STATUS: sources.read_status_facts,
+    Source.MACHINES: sources.read_machine_facts,
+    Source.PORTS: sources.probe_ports,
+    Source.DEVICES: sources.read_device_facts,
+    Source.WORKERS: sources.read_worker_facts,
     Source.CONTROL: sources.control,
-    Source.GOALS: sources.goals,
+    Source.GOALS: sources.read_goal_facts,
     Source.POLICIES: sources.read_policies,
 }
 JOBS_MAX = 100
@@ -65,19 +65,19 @@ class DiagnosisServicer(diagnosis_pb2_grpc.DiagnosisServicer):
         return await run_checks(self._context, frozenset(request.skip))
 
     async def GetOverview(self, request: pb.GetOverviewRequest, context: Context) -> pb.Overview:
-        return await overview(self._context)
+        return await gather_overview(self._context)
 
     async def GetTraffic(self, request: pb.GetTrafficRequest, context: Context) -> pb.NodeTraffic:
         return await read_local_traffic(self._context)
 
     async def GetPiece(self, request: pb.GetPieceRequest, context: Context) -> pb.Piece:
-        return await bundle_files.bundle_file(self._context, self._node(request.node), request.name)
+        return await bundle_files.fetch_bundle_file(self._context, self._node(request.node), request.name)
 
     async def MeasurePart(self, request: pb.MeasurePartRequest, context: Context) -> pb.MeasurePartReply:
         return await self._measurer.measure(self._node(request.node), request.part)
 
     async def ShowLinks(self, request: pb.ShowLinksRequest, context: Context) -> pb.ShowLinksReply:
-        return await links.show_links(self._context)
+        return await links.collect_links(self._context)
 
     async def GetLinks(self, request: pb.GetLinksRequest, context: Context) -> pb.NodeLinks:
         return await links.probe_local_links(self._context)
@@ -92,14 +92,14 @@ class DiagnosisServicer(diagnosis_pb2_grpc.DiagnosisServicer):
         return node_named(self._context.meta.view.topology(), name).node
 
 
-async def overview(context: FeatureContext) -> pb.Overview:
+async def gather_overview(context: FeatureContext) -> pb.Overview:
     """Gathers the data for `dwctl top`. Raises Unavailable without a local copy of the control group."""
     nodes = context.meta.view.topology().nodes
     status, heal, traffic, shards, (history, _) = await asyncio.gather(
         cluster_status(context),
         fetch_heal_status(context),
         map_concurrent(nodes, lambda row: _fetch_traffic(context, row.node)),
-        ShardsServicer(context).listing(),
+        ShardsServicer(context).list_shards(),
         read_history(context, ListEvents(latest=True, limit=EVENTS_MAX), led=False),
     )
     return pb.Overview(
@@ -109,7 +109,7 @@ async def overview(context: FeatureContext) -> pb.Overview:
         jobs=[job_info(context, row) for row in context.jobs.live()[:JOBS_MAX]],
         shards=shards.shards,
         events=map(event_message, history.events),
-        alerts=await worst_alerts(alert_service(context), ALERTS_MAX),
+        alerts=await list_worst_alerts(alert_service(context), ALERTS_MAX),
     )
 
 
@@ -125,7 +125,7 @@ async def _fetch_traffic(context: FeatureContext, node: NodeId) -> pb.NodeTraffi
 
 async def read_local_traffic(context: FeatureContext) -> pb.NodeTraffic:
     """Returns this node's S3 traffic counters, including those of its gateway workers."""
-    await increments.gather()
+    await increments.gather_process_metrics()
     traffic = pb.NodeTraffic(node=hex_id(context.node), uptime_seconds=context.clock.monotonic() - context.started)
     operations: dict[str, pb.OperationTraffic] = defaultdict(pb.OperationTraffic)
     for instrument in metrics.instruments():
@@ -179,7 +179,7 @@ async def run_checks(context: FeatureContext, skip: frozenset[str]) -> pb.RunChe
         cluster=topology.cluster.name if topology.cluster else context.cluster,
         nodes=len(topology.nodes),
         nodes_examined=len(facts.machines),
-        checks=[_to_message(result, skipped=result.check.name in skip) for result in examine(facts, checks)],
+        checks=[_to_message(result, skipped=result.check.name in skip) for result in evaluate_checks(facts, checks)],
     )
 
 

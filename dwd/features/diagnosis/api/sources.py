@@ -21,7 +21,7 @@ from dwd.blocks.placement.goals import policy_of
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
 from dwd.cluster.survival.core.goals import GoalState
 from dwd.features.context import FeatureContext
-from dwd.features.diagnosis.api.bundle_files import MACHINE, bundle_file
+from dwd.features.diagnosis.api.bundle_files import MACHINE, fetch_bundle_file
 from dwd.features.diagnosis.core.facts import (
     Bucket,
     Certificate,
@@ -48,7 +48,7 @@ Addition = Callable[[Facts], Facts]
 CONNECTIONS_AT_ONCE = 64
 
 
-async def status(context: FeatureContext) -> Addition:
+async def read_status_facts(context: FeatureContext) -> Addition:
     reply = await cluster_status(context)
     names = {node.id: node.name for node in reply.nodes}
     up = {node.id for node in reply.nodes if node.state == "up"}
@@ -110,9 +110,9 @@ def _list_certificates(context: FeatureContext, reply: admin_pb2.ClusterStatusRe
             )
 
 
-async def machines(context: FeatureContext) -> Addition:
+async def read_machine_facts(context: FeatureContext) -> Addition:
     async def fetch(row: NodeRow) -> Machine:
-        return replace(from_json(Machine, (await bundle_file(context, row.node, MACHINE)).content), node=row.name)
+        return replace(from_json(Machine, (await fetch_bundle_file(context, row.node, MACHINE)).content), node=row.name)
 
     rows = sorted(context.meta.view.topology().nodes, key=lambda row: natural_sort_key(row.name))
     reports = tuple((await fan_out(rows, fetch)).values())
@@ -122,7 +122,7 @@ async def machines(context: FeatureContext) -> Addition:
     )
 
 
-async def ports(context: FeatureContext) -> Addition:
+async def probe_ports(context: FeatureContext) -> Addition:
     closed: list[ClosedPort] = []
 
     async def connect(place: tuple[NodeRow, str, str]) -> None:
@@ -167,7 +167,7 @@ async def _probe_port(host: str, port: int) -> str:
     return ""
 
 
-async def devices(context: FeatureContext) -> Addition:
+async def read_device_facts(context: FeatureContext) -> Addition:
     reply, now_ms = await device_calls.list_devices(context), context.clock.unix_ms()
     serving = [device for device in reply.devices if device.state not in {"lost", "retired"}]
     device_facts = tuple(
@@ -196,7 +196,7 @@ async def devices(context: FeatureContext) -> Addition:
     )
 
 
-async def workers(context: FeatureContext) -> Addition:
+async def read_worker_facts(context: FeatureContext) -> Addition:
     reply = await list_workers(context, local=False)
     names = {hex_id(row.node): row.name for row in context.meta.view.topology().nodes}
     reports = tuple(
@@ -243,7 +243,7 @@ async def control(context: FeatureContext) -> Addition:
     return lambda facts: replace(facts, buckets=tuple(buckets), jobs=jobs, staged_layout_ms=staged_ms, regions=regions)
 
 
-async def goals(context: FeatureContext) -> Addition:
+async def read_goal_facts(context: FeatureContext) -> Addition:
     missed: list[MissedGoal] = []
     for page in context.meta.view.bucket_pages():
         missed += [

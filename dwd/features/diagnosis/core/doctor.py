@@ -47,7 +47,7 @@ def all_checks(added: Iterable[FeatureChecks]) -> list[Check]:
     return checks
 
 
-def examine(facts: Facts, checks: Iterable[Check]) -> list[Result]:
+def evaluate_checks(facts: Facts, checks: Iterable[Check]) -> list[Result]:
     """Returns a result for each check, the most severe first."""
     results = [_run(check, facts) for check in checks]
     return sorted(results, key=lambda result: -result.findings[0].severity if result.findings else 0)

@@ -83,7 +83,7 @@ async def verify_canaries(
         disaster_ms - restored_ms,
         "the age of the restored state according to its own timestamp, without an independent record",
     )
-    due = await record.newest_before(restored_ms) if scope and scope.covers(canaries.BUCKET, "") else None
+    due = await record.find_newest_before(restored_ms) if scope and scope.covers(canaries.BUCKET, "") else None
     claim = "the restored canaries match the independent record for that time"
     if due is None:
         if drill.spec.scenario == POINT_IN_TIME:
@@ -94,7 +94,7 @@ async def verify_canaries(
     newest, wrong = read_ring([await fetch(restored, record.key(slot)) for slot in range(SLOTS)])
     evidence = f"canary {due[0]} was acknowledged last, {newest} is the newest restored, {len(wrong)} keys are wrong"
     drill.check(claim, not wrong and newest - due[0] in {0, 1}, evidence)  # the next may have been under way
-    last, recovered_ms = await record.newest_before(disaster_ms), await record.acknowledged_at(newest)
+    last, recovered_ms = await record.find_newest_before(disaster_ms), await record.acknowledged_at(newest)
     if last and recovered_ms and disaster_ms - last[1] <= canaries.LATE_MS:  # rare or stopped canaries hide a loss
         basis = f"from canary {newest}, the newest restored, to {last[0]}, the last acknowledged before the disaster"
         drill.record_rpo(last[1] - recovered_ms, basis)

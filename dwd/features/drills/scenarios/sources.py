@@ -16,7 +16,7 @@ from dwd.features.backup.context import DrContext
 from dwd.features.backup.repository.core.values import Manifest
 from dwd.features.backup.repository.identities import Identity
 from dwd.features.backup.repository.reader import Reader
-from dwd.features.backup.restore.core.spec import parse_at, time_of
+from dwd.features.backup.restore.core.spec import format_stamp_time, parse_at
 from dwd.features.drills.core.spec import DrillSpec
 from dwd.features.drills.drill_run import DrillRun
 from dwd.features.drills.scratch.cluster import ScratchCluster
@@ -105,15 +105,17 @@ async def restore_into(
     manifest, replays = source.manifest, source.stamp > source.manifest.cut
     scope = f"{manifest.scope.bucket}/{manifest.scope.prefix}" if manifest.scope.bucket else "all buckets"
     chosen = f"backup {manifest.id} of {scope}{' with the changes archived after it' if replays else ''}"
-    await drill.note(f"selected {chosen}: state as of {time_of(source.stamp)}", then="the restore")
+    await drill.note(f"selected {chosen}: state as of {format_stamp_time(source.stamp)}", then="the restore")
     which = (
-        (f"--at={time_of(source.stamp)}", f"--policy={manifest.policy}") if replays else (f"--backup={manifest.id}",)
+        (f"--at={format_stamp_time(source.stamp)}", f"--policy={manifest.policy}")
+        if replays
+        else (f"--backup={manifest.id}",)
     )
     location, variables = await _resolve_repository_access(dr, repo.value.location, scratch.root.parent)
     with os.fdopen(
         portable.create_memory_file("identity"), "wb", buffering=0
     ) as memory:  # the identity touches no disk
-        memory.write((identity or Identity(secret=repos(dr).secret(repo))).text().encode())
+        memory.write((identity or Identity(secret=repos(dr).decrypt_secret(repo))).text().encode())
         key = f"--identity=/proc/{os.getpid()}/fd/{memory.fileno()}"
         await scratch.up(f"--nodes={nodes}", f"--from-backup={location}", key, "--drill", *which, variables=variables)
     proof, notes = scratch.document["restore"]["proof"], scratch.document["restore"]["notes"]

@@ -25,7 +25,7 @@ def clear(directory: Path) -> None:
     """Kills the directory's processes, and removes it."""
     quiet = 0
     for _ in range(ROUNDS_MAX):
-        pids = processes_in(directory)
+        pids = find_processes_in(directory)
         quiet = 0 if pids else quiet + 1
         if quiet > 1:  # one look misses a process that is just being started
             break
@@ -36,7 +36,7 @@ def clear(directory: Path) -> None:
     shutil.rmtree(directory, ignore_errors=True)
 
 
-def processes_in(directory: Path) -> list[int]:
+def find_processes_in(directory: Path) -> list[int]:
     """Returns the directory's processes, even if the directory has been deleted."""
     mark, pids = os.fsencode(f"{MARK}={directory}"), []
     for entry in Path("/proc").glob("[0-9]*"):

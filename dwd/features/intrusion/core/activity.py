@@ -132,7 +132,7 @@ class ActivityCounts:
         elif credential in failures.keys or len(failures.keys) < KEYS_MAX:
             failures.keys[credential] = failures.keys.get(credential, 0) + 1
 
-    def take(self) -> Report:
+    def drain_report(self) -> Report:
         """Returns the counts and resets them."""
         report = Report(uses=tuple(self._uses.values()), failures=tuple(self._failures.values()))
         self._uses, self._failures = {}, {}

@@ -97,7 +97,7 @@ class Misuse:
             (Detector.RANSOMWARE, account, use.scrambled),
         )
         for detector, counted, amount in amounts:
-            if not amount or not round_.watches(detector, caller):
+            if not amount or not round_.is_watched(detector, caller):
                 continue
             cause = self._find_privilege_change(round_, use) if detector is Detector.MASS_DELETE else ""
             if cause or detector is not Detector.MASS_DELETE:
@@ -105,7 +105,7 @@ class Misuse:
                 if _report_if_at_limit(round_, detector, use, total, new=new, cause=cause):
                     self._counts[detector].forget(counted)
         foreign = use.listed and use.bucket and (not use.who or round_.directory.owner(use.bucket) != use.who)
-        if foreign and round_.watches(Detector.LISTING_SWEEP, caller):
+        if foreign and round_.is_watched(Detector.LISTING_SWEEP, caller):
             total = self._listed.add(account, use.bucket, round_.now_ms)
             if _report_if_at_limit(round_, Detector.LISTING_SWEEP, use, total, new=new):
                 self._listed.forget(account)
@@ -132,7 +132,7 @@ def _learn_network(round_: Round, caller: Subject, network: str) -> bool:
     new = after.is_new(network, round_.now_ms, learning_seconds=round_.policy.learning_seconds)
     if after is not before and len(round_.learnt) < CHANGES_MAX:
         round_.learnt[caller.who] = after
-        if new and not before.knows(network, round_.now_ms) and round_.watches(Detector.NEW_NETWORK, caller):
+        if new and not before.knows(network, round_.now_ms) and round_.is_watched(Detector.NEW_NETWORK, caller):
             subject = Subject(who=caller.who, credential=caller.credential, place=network)
             text = "the account was used from this network for the first time"
             round_.report(Detector.NEW_NETWORK, subject, text, address=caller.place)

@@ -50,7 +50,7 @@ class SignInDetectors:
         address, network = cidrs_of(caller.place)
         familiar = round_.known_networks(caller.who).knows(network, round_.now_ms)
         locked = round_.lockouts.find(caller.credential, address, round_.now_ms)
-        if round_.watches(Detector.BRUTE_FORCE, caller) and not locked:
+        if round_.is_watched(Detector.BRUTE_FORCE, caller) and not locked:
             limit = round_.policy.limits[Detector.BRUTE_FORCE]
             if familiar and not round_.policy.lock_familiar:
                 spared = "this is a known network for the account"
@@ -78,13 +78,13 @@ class SignInDetectors:
     def _count_tried_key(self, round_: Round, detector: Detector, caller: Subject, key: Hashable) -> None:
         """Counts a key that an address has tried. A blocked address no longer counts against its network."""
         address, network = cidrs_of(caller.place)
-        if round_.watches(detector, caller) and not round_.lockouts.find("", address, round_.now_ms):
+        if round_.is_watched(detector, caller) and not round_.lockouts.find("", address, round_.now_ms):
             self._count_distinct(round_, detector, Subject(place=address), key, caller.place)
             self._count_distinct(round_, detector, Subject(place=network), key, caller.place, WIDER)
 
     def _count_failing_address(self, round_: Round, caller: Subject) -> None:
         """Counts one more failing address, both for this key and overall."""
-        if round_.watches(Detector.DISTRIBUTED, caller):
+        if round_.is_watched(Detector.DISTRIBUTED, caller):
             if caller.credential:
                 key = Subject(who=caller.who, credential=caller.credential, place=UNFAMILIAR)
                 self._count_distinct(round_, Detector.DISTRIBUTED, key, caller.place, caller.place)

@@ -38,7 +38,7 @@ def cidrs_of(address: str) -> tuple[str, str]:
     return format_cidr(place.supernet(new_prefix=host)), format_cidr(place.supernet(new_prefix=network))
 
 
-def overlap(one: str, other: str) -> bool:
+def cidrs_overlap(one: str, other: str) -> bool:
     """Returns whether both texts are addresses or networks, and have an address in common."""
     first, second = parse_cidr(one), parse_cidr(other)
     return first is not None and second is not None and first.version == second.version and first.overlaps(second)

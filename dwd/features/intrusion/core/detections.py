@@ -50,7 +50,7 @@ class Round:
     def known_networks(self, who: str) -> KnownNetworks:
         return self.learnt.get(who) or self.directory.familiar(who)
 
-    def watches(self, detector: Detector, caller: Subject) -> bool:
+    def is_watched(self, detector: Detector, caller: Subject) -> bool:
         """Returns whether the detector counts what this caller does."""
         return self.policy.answers[detector] is not Action.OFF and not is_allowed(
             self._allowances, detector, caller, self.now_ms

@@ -15,7 +15,7 @@ from collections.abc import Iterable
 
 from dwd.base.frozen import frozen
 from dwd.base.units import DAY_SECONDS
-from dwd.features.intrusion.core.cidr import overlap
+from dwd.features.intrusion.core.cidr import cidrs_overlap
 from dwd.features.intrusion.core.detectors import Action, Detector
 from dwd.features.intrusion.core.settings import LOCKOUT_SECONDS_MAX
 
@@ -45,7 +45,7 @@ class Subject:
 
     def matches(self, target: str) -> bool:
         """Returns whether `target`, which is a key, account, address or network, matches this subject."""
-        return target in {self.credential, self.who} or overlap(target, self.place)
+        return target in {self.credential, self.who} or cidrs_overlap(target, self.place)
 
     def __str__(self) -> str:
         owned = self.who and self.credential and not self.who.endswith(self.credential)

@@ -14,8 +14,8 @@ from dwd.base.ids import NodeId
 from dwd.base.units import KIB
 from dwd.base.work import Work
 from dwd.features.metrics.codec import column_bytes, column_of
-from dwd.features.metrics.evaluation import Partial, merge, size
-from dwd.features.metrics.local import RANGES_AT_ONCE, LocalHistory, range_slot
+from dwd.features.metrics.evaluation import Partial, count_values, merge
+from dwd.features.metrics.local import RANGES_AT_ONCE, LocalHistory, acquire_range_permit
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.channels import Channels
 from dwd.pb.admin.v1 import metrics_pb2 as pb
@@ -76,7 +76,7 @@ class ClusterHistory:
     async def ask(self, queries: tuple[Query, ...], span: Span, deadline: float) -> Answer:
         """Runs the queries on all nodes and merges the results. The answer names any node that did not respond."""
         check_query_count(len(queries))
-        async with range_slot(self._ranges, span, deadline - MERGE_SECONDS - self._clock.monotonic()):
+        async with acquire_range_permit(self._ranges, span, deadline - MERGE_SECONDS - self._clock.monotonic()):
             return await self._query_all_nodes(queries, span, deadline)
 
     async def _query_all_nodes(self, queries: tuple[Query, ...], span: Span, deadline: float) -> Answer:
@@ -106,7 +106,7 @@ class ClusterHistory:
         encoded = request.asked.SerializeToString()
         queries, span = _decode_request(encoded) if len(encoded) <= REQUEST_BYTES_MAX else _parse_request(request.asked)
         name = self._names()[self._node]
-        return partials_message(await self._local.evaluate_partials(name, queries, span, request.now_unix_ms, deadline))
+        return encode_partials(await self._local.evaluate_partials(name, queries, span, request.now_unix_ms, deadline))
 
     async def _fetch_partials(
         self, node: NodeId, request: pb.TellMetricsRequest, queries: Sequence[Query], span: Span, deadline: float
@@ -119,7 +119,7 @@ class ClusterHistory:
         if node in self._silent:
             await self._calls(node, pb.TellMetricsRequest(), min(PROBE_SECONDS, deadline - self._clock.monotonic()))
         reply = await self._calls(node, request, deadline - self._clock.monotonic())
-        return partials_of(reply, len(queries), span.points)
+        return decode_partials(reply, len(queries), span.points)
 
     def _merge_answers(
         self, queries: Sequence[Query], answers: list[list[Partial]]
@@ -133,7 +133,7 @@ class ClusterHistory:
                 merged = partials, (yield from merge(query, partials))
                 if len(self._merged) >= QUERIES_CACHED:
                     self._merged.clear()
-                if sum(map(size, partials)) <= MERGED_VALUES_MAX:
+                if sum(map(count_values, partials)) <= MERGED_VALUES_MAX:
                     self._merged[query] = merged
                 if (merges := merges + 1) % 16 == 0:
                     yield
@@ -226,7 +226,7 @@ def check_request_limits(request: pb.QueryMetricsRequest) -> None:
         raise InvalidArgument("metrics.query", message, hint=f"send at most {PATTERNS_MAX} distinct patterns")
 
 
-def partials_message(partials: Sequence[Partial]) -> pb.TellMetricsReply:
+def encode_partials(partials: Sequence[Partial]) -> pb.TellMetricsReply:
     reply = pb.TellMetricsReply()
     for number, partial in enumerate(partials):
         for group, parts in partial.items():
@@ -235,7 +235,7 @@ def partials_message(partials: Sequence[Partial]) -> pb.TellMetricsReply:
     return reply
 
 
-def partials_of(reply: pb.TellMetricsReply, queries: int, points: int) -> list[Partial]:
+def decode_partials(reply: pb.TellMetricsReply, queries: int, points: int) -> list[Partial]:
     """Decodes a node's partial answers. Raises Corrupt if they do not match the request."""
     partials: list[Partial] = [{} for _ in range(queries)]
     for column in reply.columns:

@@ -16,8 +16,8 @@ from dwd.features.metrics.api.cluster import (
     query_of,
     span_of,
 )
-from dwd.features.metrics.evaluation import VALUES_A_PIECE, too_large
-from dwd.features.metrics.promql import duration, promql
+from dwd.features.metrics.evaluation import VALUES_A_PIECE, result_too_large_error
+from dwd.features.metrics.promql import format_promql_duration, to_promql
 from dwd.pb.admin.v1 import metrics_pb2 as pb
 from dwd.runtime.observability.prometheus_names import prometheus_name
 from dwd.runtime.observability.query import Answer, Query, Span
@@ -74,7 +74,7 @@ def _build_reply(queries: tuple[Query, ...], span: Span, answer: Answer) -> Work
         result = reply.results.add(
             query=query_message(query),
             unit=catalogue.unit_of(catalogue.find_metric(query.metric), query.read),
-            promql=promql(query, window=duration(span.step)),
+            promql=to_promql(query, window=format_promql_duration(span.step)),
         )
         for series in all_series:
             message = result.series.add(labels=series.labels)
@@ -82,7 +82,7 @@ def _build_reply(queries: tuple[Query, ...], span: Span, answer: Answer) -> Work
                 if value is not None:
                     message.points.add(unix_ms=unix_ms, value=value)
             if (points := points + len(times)) > POINTS_A_REPLY_MAX:
-                raise too_large(query)
+                raise result_too_large_error(query)
             if points % VALUES_A_PIECE < len(times):
                 yield
     return reply

@@ -55,7 +55,7 @@ def known_verbs() -> Verbs:
                 fields=frozenset(descriptor.input_type.fields_by_name),
                 answers=frozenset(descriptor.output_type.fields_by_name),
                 reads=name in READING or bool(descriptor.GetOptions().Extensions[annotations_pb2.http].get),
-                validate=partial(request_of, name),
+                validate=partial(build_method_request, name),
             )
     return Verbs(jobs=frozenset(JOBS), methods=methods)
 
@@ -108,7 +108,7 @@ def _format_outline(steps: Iterable[Step], indent: str, label: str) -> Iterator[
             yield from _format_outline(inner, f"{indent}  ", word)
 
 
-def request_of(method: str, request: Mapping[str, Any]) -> Any:
+def build_method_request(method: str, request: Mapping[str, Any]) -> Any:
     message = message_factory.GetMessageClass(method_descriptor(method).input_type)()
     for name, value in request.items():
         try:

@@ -18,7 +18,7 @@ from dwd.api.plugins.registry import require_method
 from dwd.base.documents import as_document
 from dwd.base.errors import NotFound, PermissionDenied
 from dwd.features.context import FeatureContext
-from dwd.features.runbooks.api.lint import known_verbs, request_of
+from dwd.features.runbooks.api.lint import build_method_request, known_verbs
 from dwd.features.runbooks.core.admin_port import Actor, Verbs
 from dwd.meta.core.control.api_tokens import SINGLE_SIGN_ON
 from dwd.meta.view import ControlView
@@ -98,7 +98,9 @@ class LocalAdmin:
 
     def _build_call(self, actor: Actor, method: str, fields: Mapping[str, Any]) -> AdminCall:
         origin = Request(door=Interface.RUNBOOK, id=secrets.token_hex(8))
-        return AdminCall(origin, self._build_peer(actor), actor.role, method, partial(request_of, method, fields))
+        return AdminCall(
+            origin, self._build_peer(actor), actor.role, method, partial(build_method_request, method, fields)
+        )
 
     def _build_peer(self, actor: Actor) -> Peer:
         kind, _, name = actor.name.partition("/")

@@ -21,7 +21,7 @@ from dwd.features.runbooks.api.local_admin import find_token_creator
 from dwd.features.runbooks.core import replies
 from dwd.features.runbooks.core.admin_port import Actor
 from dwd.features.runbooks.core.model import JOB_KIND, Entry, Reply, Runbook
-from dwd.features.runbooks.core.parameters import bind
+from dwd.features.runbooks.core.parameters import bind_parameters
 from dwd.features.runbooks.core.secrecy import mask_secrets, reveal_secrets
 from dwd.features.runbooks.core.templates import as_text
 from dwd.features.runbooks.dry_run import DryRun
@@ -175,7 +175,7 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         source, now = chosen_source(self._resolve(request.runbook)), self._context.clock.unix_ms()
         runbook = await load(self._runbooks, source)
         require_compatible_syntax(self._runbooks, runbook, {})
-        values, secrets = bind(runbook, dict(request.parameters), dict(request.secrets))
+        values, secrets = bind_parameters(runbook, dict(request.parameters), dict(request.secrets))
         named = {**self._store.list_known(), **shipped()}
         name = runbook.name if named.get(runbook.name, source) == source else runbook.name + OWN_FILE
         return runbook, Run(runbook=name, source=source, parameters=values, starter=actor, began_unix_ms=now), secrets

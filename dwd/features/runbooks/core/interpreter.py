@@ -22,9 +22,9 @@ from dwd.features.runbooks.core.templates import (
     Variables,
     as_text,
     evaluate_condition,
+    evaluate_expression,
     render_plain_text,
     render_value,
-    value_of,
 )
 
 ITEMS_MAX = 100
@@ -63,7 +63,7 @@ class Task:
     stop: bool = False
     """True if the step has started and the run was then cancelled."""
 
-    def entry(self, number: int, now_ms: int) -> Entry:
+    def create_entry(self, number: int, now_ms: int) -> Entry:
         """Returns the first record of the step."""
         return Entry(
             path=self.path,
@@ -96,7 +96,7 @@ class Task:
         try:
             if step.expect and not evaluate_condition(step.expect, variables):
                 entry = mark_failed(entry, f"expected {step.expect}")
-            output = value_of(step.keep, variables) if step.keep else result
+            output = evaluate_expression(step.keep, variables) if step.keep else result
             if len(json.dumps(output)) > OUTPUT_BYTES_MAX:
                 output = "too large to record: select a part with `keep`"
             entry = replace(entry, output=output)
@@ -244,7 +244,7 @@ def _render_title(step: Step, variables: Variables) -> str:
 
 
 def _evaluate_items(task: Task, room: int) -> Task:
-    items, most = value_of(task.step.for_each, task.variables), min(ITEMS_MAX, room)
+    items, most = evaluate_expression(task.step.for_each, task.variables), min(ITEMS_MAX, room)
     if not isinstance(items, list) or len(items) > most:
         raise InvalidArgument("runbook.for_each", f"for_each must be a list of at most {most} items in this step")
     return replace(task, items=tuple(items), verdict=None if items else State.SKIPPED)

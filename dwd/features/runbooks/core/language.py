@@ -15,7 +15,7 @@ from typing import Any
 
 from dwd.base.choices import match_spelling, parse_boolean
 from dwd.base.errors import InvalidArgument
-from dwd.base.quantities import exact_seconds
+from dwd.base.quantities import parse_exact_seconds
 from dwd.base.units import DAY_MS
 from dwd.features.runbooks.core.admin_port import Verbs
 from dwd.features.runbooks.core.document import Node, read_document
@@ -310,7 +310,7 @@ class _Reader:
             return 0
         text = str(fields[key].value)
         with suppress(InvalidArgument):
-            if 0 < (ms := int(exact_seconds(text) * 1000)) < DURATION_MS_MAX:
+            if 0 < (ms := int(parse_exact_seconds(text) * 1000)) < DURATION_MS_MAX:
                 if not _FORMER_DURATION.fullmatch(text):
                     self._new_spellings.add(fields[key].line)
                 return ms

@@ -16,7 +16,7 @@ TYPES: Mapping[str, type] = {"string": str, "integer": int, "boolean": bool, "li
 BYTES_MAX = 8 * 1024
 
 
-def bind(
+def bind_parameters(
     runbook: Runbook, given: Mapping[str, str], secrets: Mapping[str, str]
 ) -> tuple[dict[str, Any], dict[str, str]]:
     """Validates and converts the parameters of a run. Raises InvalidArgument.

@@ -51,7 +51,7 @@ def references(expression: str) -> frozenset[tuple[str, str]]:
     return cel.references(expression)
 
 
-def value_of(expression: str, variables: Variables) -> Any:
+def evaluate_expression(expression: str, variables: Variables) -> Any:
     """Evaluates an expression. A step that was skipped or failed is null."""
     from dwd.features.runbooks.core import cel  # noqa: PLC0415 - slow to load
 
@@ -63,7 +63,7 @@ def value_of(expression: str, variables: Variables) -> Any:
 
 
 def evaluate_condition(expression: str, variables: Variables) -> bool:
-    verdict = value_of(expression, variables)
+    verdict = evaluate_expression(expression, variables)
     if not isinstance(verdict, bool):
         raise InvalidArgument("runbook.expression", f"`{expression[:80]}` is not a boolean")
     return verdict
@@ -77,7 +77,7 @@ def render_value(value: Any, variables: Variables) -> Any:
         value = [render_value(item, variables) for item in value]
     elif isinstance(value, str):
         sole = sole_expression(value)
-        value = value_of(sole, variables) if sole else render_text(value, variables)
+        value = evaluate_expression(sole, variables) if sole else render_text(value, variables)
     if len(json.dumps(value)) > FILLED_BYTES_MAX:
         raise InvalidArgument("runbook.expression", f"the input of a step can be at most {FILLED_BYTES_MAX} bytes long")
     return value
@@ -97,7 +97,7 @@ def render_plain_text(text: str, variables: Variables) -> str:
 
 def _render_parts(parts: list[str], variables: Variables) -> str:
     return "".join(
-        as_text(value_of(piece, variables))[:FILLED_BYTES_MAX] if place % 2 else piece
+        as_text(evaluate_expression(piece, variables))[:FILLED_BYTES_MAX] if place % 2 else piece
         for place, piece in enumerate(parts)
     )
 

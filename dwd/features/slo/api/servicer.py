@@ -37,7 +37,7 @@ class SlosServicer(slos_pb2_grpc.SlosServicer):
         self._admission = Admission(context.meta, context.clock)
 
     async def ListObjectives(self, request: pb.ListObjectivesRequest, context: Context) -> pb.ListObjectivesReply:
-        return pb.ListObjectivesReply(objectives=map(objective_message, await self._reader.catalogue.current()))
+        return pb.ListObjectivesReply(objectives=map(objective_message, await self._reader.catalogue.read_current()))
 
     async def ApplyObjectives(self, request: pb.ApplyObjectivesRequest, context: Context) -> pb.ApplyObjectivesReply:
         objectives = await asyncio.to_thread(read_objectives, request.openslo)
@@ -93,7 +93,7 @@ class SlosServicer(slos_pb2_grpc.SlosServicer):
         return message
 
     async def ListSloReports(self, request: pb.ListSloReportsRequest, context: Context) -> pb.ListSloReportsReply:
-        return pb.ListSloReportsReply(months=await self._months.names())
+        return pb.ListSloReportsReply(months=await self._months.list_months())
 
     async def GetSloReport(self, request: pb.GetSloReportRequest, context: Context) -> pb.SloReportFile:
         report = await self._months.report(request.month)

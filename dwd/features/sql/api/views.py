@@ -8,7 +8,7 @@ from typing import Any
 
 import grpc
 
-from dwd.base.sql_text import identifier
+from dwd.base.sql_text import quote_identifier
 from dwd.features.context import FeatureContext
 from dwd.features.sql.api.callers import operator_requester
 from dwd.features.sql.core.answers import Column, Head
@@ -40,7 +40,7 @@ class SqlViewsServicer(sql_views_pb2_grpc.SqlViewsServicer):
         return _to_message(stored, stored.view.columns)
 
     async def ListViews(self, request: pb.ListViewsRequest, context: Context) -> pb.ListViewsReply:
-        return pb.ListViewsReply(views=[_to_message(stored, ()) for stored in await self._views.all()])
+        return pb.ListViewsReply(views=[_to_message(stored, ()) for stored in await self._views.list_all()])
 
     async def GetView(self, request: pb.GetViewRequest, context: Context) -> pb.SqlView:
         requester, stored = operator_requester(self._context, peer_of(context)), await self._views.find(request.name)
@@ -53,7 +53,7 @@ class SqlViewsServicer(sql_views_pb2_grpc.SqlViewsServicer):
     async def _infer_columns(self, requester: Requester, view: View) -> tuple[Column, ...]:
         values = (view.pattern, view.format, *(value for _, value in view.options))
         parameters = {str(number): value for number, value in enumerate(values, 1)}
-        options = "".join(f", {identifier(name)} => ?" for name, _ in view.options)
+        options = "".join(f", {quote_identifier(name)} => ?" for name, _ in view.options)
         text = f"FROM read(?, format => ?{options})"
         statement = Statement(text=text, parameters=parameters, mode=Mode.DESCRIBE)
         async with self._queries.run(requester, statement) as parts:

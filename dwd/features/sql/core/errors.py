@@ -151,13 +151,13 @@ def shutting_down_error() -> DwError:
     return Failure.STOPPING.error("this node is shutting down")
 
 
-def out_of_temporary_space(temporary_bytes: int) -> DwError:
+def temporary_space_error(temporary_bytes: int) -> DwError:
     message = f"the query needs more than {format_bytes(temporary_bytes)} of temporary space"
     hint = "narrow the query; the limit is sql.temporary_space, or less while the node's disk is nearly full"
     return Failure.TEMPORARY_SPACE.error(message, hint=hint)
 
 
-def out_of_memory(memory_bytes: int) -> DwError:
+def out_of_memory_error(memory_bytes: int) -> DwError:
     return Failure.OUT_OF_MEMORY.error(f"the query needs more than {format_bytes(memory_bytes)} of memory")
 
 
@@ -176,7 +176,7 @@ def position(error: DwError) -> int:
     return offset if isinstance(offset, int) and offset > 0 else 0
 
 
-def stale_table(table: str, verb: str) -> Unavailable:
+def stale_table_error(table: str, verb: str) -> Unavailable:
     """Returns the error for a table that may lack its newest rows, since a result cannot carry a warning."""
     message = f"table {table} may be missing its newest rows because its group has no quorum"
     return Unavailable("sql.stale_table", message, hint=f"run `{verb}` to see this node's data and its age")

@@ -55,7 +55,7 @@ class Penalties:
         while len(self._scores) > SCORES_MAX:
             self._scores.popitem(last=False)
 
-    def delay(self, user: str, address: str, now: float, *, allowed: int) -> float:
+    def reserve_start(self, user: str, address: str, now: float, *, allowed: int) -> float:
         """Returns how long a query must wait. Reserves that start time unless the wait exceeds PAUSE_SECONDS_MAX."""
         if user not in self._scores or self._scores[user].value(now) <= min(TYPOS, allowed):
             return 0.0

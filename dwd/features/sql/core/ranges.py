@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from typing import NamedTuple, TypeAlias
 
 from dwd.base.units import UNIX_MS_MAX
-from dwd.meta.core.shard.ranges import LAST, successor
+from dwd.meta.core.shard.ranges import LAST, prefix_end
 
 
 class Range(NamedTuple):
@@ -27,7 +27,7 @@ class Range(NamedTuple):
             text = self.first.decode()
         except UnicodeDecodeError as error:
             text = self.first[: error.start].decode()
-        while successor(text.encode()) < self.end and text:
+        while prefix_end(text.encode()) < self.end and text:
             text = text[:-1]
         return text
 
@@ -42,7 +42,7 @@ def point(value: bytes) -> Range:
 
 
 def prefix_range(prefix: bytes) -> Range:
-    return Range(prefix, successor(prefix))
+    return Range(prefix, prefix_end(prefix))
 
 
 def time_value(unix_ms: int) -> bytes:

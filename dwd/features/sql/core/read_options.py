@@ -87,7 +87,7 @@ OPTIONS: Mapping[Format, Mapping[str, _Kind]] = {
 }
 
 
-def checked_options(form: Format, options: Mapping[str, Value], position: int) -> dict[str, object]:
+def validate_read_options(form: Format, options: Mapping[str, Value], position: int) -> dict[str, object]:
     """Returns the options as DuckDB takes them, without `format`. Raises sql.invalid_read."""
     known, checked = OPTIONS[form], {}
     for name, value in options.items():

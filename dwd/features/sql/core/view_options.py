@@ -14,7 +14,7 @@ from dwd.base.units import KIB
 from dwd.features.sql.core.catalogue import Option
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.formats import Format
-from dwd.features.sql.core.read_options import checked_options
+from dwd.features.sql.core.read_options import validate_read_options
 
 CHARACTERS_MAX = 16 * KIB
 _BRACKETS_MAX = 100
@@ -48,12 +48,12 @@ def option_text(value: Option) -> str:
 def _parse_value(form: Format, name: str, text: str) -> Option:
     for value in _guess_values(text):
         with suppress(InvalidArgument):
-            checked_options(form, {name: value}, 0)
+            validate_read_options(form, {name: value}, 0)
             return value
     if len(text) > 1 and text[0] in "[{":
         hint = "write a list as ['a', 'b'] and types as {'day': 'DATE'}; put strings in single quotes"
         raise Failure.INVALID_READ.error(f"invalid value for option {name[:64]!r}", hint=hint)
-    checked_options(form, {name: text}, 0)
+    validate_read_options(form, {name: text}, 0)
     return text
 
 

@@ -19,7 +19,7 @@ import structlog
 from dwd.base.clock import Clock
 from dwd.base.errors import KINDS, DwError
 from dwd.features.sql.core.answers import Batch, Head, Part, Progress, Summary
-from dwd.features.sql.core.errors import CODES, Failure, out_of_memory
+from dwd.features.sql.core.errors import CODES, Failure, out_of_memory_error
 from dwd.features.sql.core.findings import InjectionFinding
 from dwd.features.sql.core.frames import (
     FRACTION_WHOLE,
@@ -170,7 +170,7 @@ class Execution:
             if now - self._began >= limits.seconds:
                 raise Failure.TIMEOUT.error(f"the query timed out after {limits.seconds:g} s")
             if self.ready and anonymous_bytes(self.ready.process) - self._idle_bytes > limits.memory_bytes:
-                raise out_of_memory(limits.memory_bytes)
+                raise out_of_memory_error(limits.memory_bytes)
             if now - reported_at >= PROGRESS_SECONDS and self._parts.empty():
                 reported_at = now
                 self._parts.put_nowait(

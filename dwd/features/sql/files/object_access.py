@@ -57,7 +57,7 @@ class ObjectAccess:
         caller = caller_of(requester, self.clock, listing_parameters(glob))
         await self.objects.bucket(caller, glob.bucket, action=Action.LIST_BUCKET, deadline=self._new_deadline())
 
-    async def first_keys(self, bucket: str, prefixes: Sequence[str]) -> list[str]:
+    async def list_first_keys(self, bucket: str, prefixes: Sequence[str]) -> list[str]:
         """Returns the first key below each prefix that has one.
 
         Hazard: it lists with the cluster's rights, and is not audited. The keys must not reach a caller.

@@ -72,7 +72,7 @@ class _Matches:
             logs.observe_key(info.key)
             if glob.matches(info.key):
                 self._add(info, hidden=glob.hides(info.key))
-            steps += _KEY_STEPS + (glob.rest.steps(info.key) if glob.rest else 0)
+            steps += _KEY_STEPS + (glob.rest.estimate_steps(info.key) if glob.rest else 0)
             if steps >= MATCH_STEPS_A_PIECE:
                 steps = 0
                 yield
@@ -118,7 +118,7 @@ class QueryFiles:
         if any(format_of(info.key) in (Format.PARQUET, None) for info in objects):
             prefixes = logs.take_unsearched_prefixes(glob.prefix)
             self._count_listed(len(prefixes))
-            for key in await self._access.first_keys(glob.bucket, prefixes):
+            for key in await self._access.list_first_keys(glob.bucket, prefixes):
                 logs.observe_key(key)
         return tuple(await run_in_steps(self._pin_all(objects, logs)))
 

@@ -20,7 +20,7 @@ from dwd.base.json_form import to_json
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import KIB
 from dwd.base.validation.fields import Refusal, TextField, declare
-from dwd.base.validation.rules import length, pattern_rule
+from dwd.base.validation.rules import length_rule, pattern_rule
 from dwd.features.compliance.classification.audit_levels import is_regulated
 from dwd.features.compliance.enforcement.guards import is_under_a_framework
 from dwd.features.sql.core.catalogue import View
@@ -53,7 +53,7 @@ VIEW_NAME = declare(
     TextField(
         name="sql.view",
         about="Name of a view of files.",
-        rules=(length(1, 63), pattern_rule("a-z, 0-9 and '_', starting with a letter", r"[a-z][a-z0-9_]*")),
+        rules=(length_rule(1, 63), pattern_rule("a-z, 0-9 and '_', starting with a letter", r"[a-z][a-z0-9_]*")),
         refusal=Refusal(code="sql.invalid_name"),
     )
 )
@@ -61,7 +61,7 @@ VIEW_COMMENT = declare(
     TextField(
         name="sql.view-comment",
         about="Description of a view of files.",
-        rules=(length(0, 200), pattern_rule("one line without control characters", r"[^\x00-\x1f\x7f-\x9f]*")),
+        rules=(length_rule(0, 200), pattern_rule("one line without control characters", r"[^\x00-\x1f\x7f-\x9f]*")),
         refusal=Refusal(code="sql.invalid_comment"),
     )
 )
@@ -131,7 +131,7 @@ class Views:
         self._meta, self._objects, self._clock = meta, objects, clock
         self._records = Records(KIND, KeptView, meta=meta, clock=clock)
 
-    async def all(self) -> list[KeptView]:
+    async def list_all(self) -> list[KeptView]:
         return [_from_stored(entry.value) async for entry in self._records.each()]
 
     async def find(self, name: str) -> KeptView:
@@ -154,7 +154,7 @@ class Views:
         created = KeptView(
             view=view, created_by=by, created_unix_ms=self._clock.unix_ms(), owner=row.owner if row else ""
         )
-        entries = [created, *(entry for entry in await self.all() if entry.view.name != view.name)]
+        entries = [created, *(entry for entry in await self.list_all() if entry.view.name != view.name)]
         if len(entries) > VIEWS_MAX or sum(len(to_json(entry)) for entry in entries) > VIEWS_BYTES_MAX:
             message = f"a cluster can have at most {VIEWS_MAX} views, totaling {VIEWS_BYTES_MAX // KIB} KiB"
             raise InvalidArgument("sql.too_many_views", message, hint="remove a view with `dwctl sql table drop`")

@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from decimal import Decimal
 from itertools import pairwise
 
-from dwd.base.sql_text import identifier
+from dwd.base.sql_text import quote_identifier
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.statements import Value
 from dwd.features.sql.guard.checked import Node, Read
@@ -66,7 +66,7 @@ def build_view_edit(call: Node, read: Read, found: Sequence[Token]) -> Edit:
             depth += (found[index + 1].word == "(") - (found[index + 1].word == ")")
             if not depth:
                 alias = " " if call.get("alias") else " AS read "
-                return Edit(start, found[index + 1].end, f" {identifier(read.name)}{alias}")
+                return Edit(start, found[index + 1].end, f" {quote_identifier(read.name)}{alias}")
     raise Failure.INVALID_READ.error("read() is not allowed here", position=read.position)
 
 
@@ -84,7 +84,7 @@ def extract_url_reads(
             start = at(table["query_location"]) - 1
             written = [lexeme for lexeme in found if lexeme.start >= start and lexeme.text in spellings][:1]
             stem = _STEM.search(url)  # DuckDB names such a table after its file
-            alias = "" if table.get("alias") else f"AS {identifier(stem[1] if stem else 'read')} "
+            alias = "" if table.get("alias") else f"AS {quote_identifier(stem[1] if stem else 'read')} "
         else:
             pairs, alias = pairwise(found), ""
             written = [
@@ -94,7 +94,7 @@ def extract_url_reads(
     reads = []
     for number, (token, (url, alias)) in enumerate(places.items(), 1):
         read = Read(name=f"{URL_READ}{number}", patterns=(url,), options={}, position=token.start + 1)
-        reads.append((read, Edit(token.start, token.end, f" {identifier(read.name)} {alias}")))
+        reads.append((read, Edit(token.start, token.end, f" {quote_identifier(read.name)} {alias}")))
     return reads
 
 

@@ -93,7 +93,7 @@ class Link(asyncio.Protocol):
             raise ConnectionResetError
         self._transport = secured
 
-    async def take(self, find: Callable[[], T | None]) -> T:
+    async def wait_for_message(self, find: Callable[[], T | None]) -> T:
         """Waits until `find` returns a message from the inbox. The connection limiter enforces the deadline."""
         while (message := find()) is None:
             await self.wait(None)

@@ -122,7 +122,7 @@ class PostgresServer:
         key = (1 << 62 | secrets.randbits(62)).to_bytes(8)
         handler = self._sessions[key] = SessionHandler(link, client, self._context)
         try:
-            await link.send(backend.key_data(key))
+            await link.send(backend.encode_key_data(key))
             await handler.serve(settings, self._options.idle_seconds)
         finally:
             del self._sessions[key]

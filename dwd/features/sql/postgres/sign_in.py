@@ -51,7 +51,7 @@ class Authenticator:
             raise frontend.protocol_error(f"a client that starts with TLS must request the ALPN protocol {ALPN}")
         requested: set[EncryptionRequest] = set()
         while True:
-            opening: frontend.Opening = await link.take(link.inbox.take_startup_message)
+            opening: frontend.Opening = await link.wait_for_message(link.inbox.take_startup_message)
             if not isinstance(opening, EncryptionRequest):
                 return opening
             if opening in requested or link.tls is not None:
@@ -118,7 +118,9 @@ class Authenticator:
             await _prompt(link, backend.encode_sasl_request(scram.mechanisms(binding)))
         )
         exchange = scram.Exchange(access_key, chosen, first, binding)
-        return exchange, frontend.decode_utf8((await _prompt(link, backend.sasl_continue(exchange.challenge))).body)
+        return exchange, frontend.decode_utf8(
+            (await _prompt(link, backend.encode_sasl_continue(exchange.challenge))).body
+        )
 
     async def _verify(self, access_key: str, exchange: scram.Exchange, final: str) -> tuple[str, bytes]:
         """Verifies the client's SCRAM proof. Returns the key's secret, and the message that proves that the server
@@ -127,11 +129,11 @@ class Authenticator:
         secret = await self._accounts.secret_of(access_key)
         signature = await self._verifier.verify_proof(exchange, final, secret)
         if signature is None or secret is None:
-            raise wrong_password()
-        return secret, backend.sasl_final(signature)
+            raise wrong_password_error()
+        return secret, backend.encode_sasl_final(signature)
 
 
-def wrong_password() -> DwError:
+def wrong_password_error() -> DwError:
     """Returns the error that is used both for an unknown key or token and for a wrong secret."""
     return Failure.WRONG_PASSWORD.error("incorrect user or password")
 
@@ -142,7 +144,7 @@ async def _prompt_for_token(link: Link) -> str:
 
 async def _prompt(link: Link, question: bytes) -> Frame:
     await link.send(question)
-    frame = await link.take(partial(link.inbox.take_frame, OPENING_BYTES_MAX))
+    frame = await link.wait_for_message(partial(link.inbox.take_frame, OPENING_BYTES_MAX))
     if frame.kind != frontend.PASSWORD:
         raise frontend.protocol_error("the client must authenticate first")
     return frame

@@ -21,7 +21,7 @@ from dwd.features.sql.ports import Requester
 from dwd.features.sql.postgres.ports import Identity, PostgresOptions
 from dwd.features.sql.postgres.server import PostgresServer
 from dwd.features.sql.postgres.session_handler import SessionContext
-from dwd.features.sql.postgres.sign_in import wrong_password
+from dwd.features.sql.postgres.sign_in import wrong_password_error
 from dwd.features.sql.rest.callers import token_requester
 from dwd.features.sql.service.settings import choose_dialect
 from dwd.features.sql.wiring import query_service
@@ -79,7 +79,7 @@ class KeysAndTokens:
         try:
             principal = await self._tokens.identify(request.credential, word, facts)
         except Unauthenticated as error:
-            raise (wrong_password() if error.code == UNKNOWN_TOKEN else error) from None
+            raise (wrong_password_error() if error.code == UNKNOWN_TOKEN else error) from None
         request.who, request.role = principal.who, principal.role.name.lower()
         requester = token_requester(principal, request, self._tokens)
         return Identity(requester=requester, expires_unix_ms=principal.peer.expires_unix_ms)

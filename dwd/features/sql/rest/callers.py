@@ -17,5 +17,5 @@ def token_requester(principal: Principal, request: Request, authenticator: Authe
         caller=principal.caller,
         role=operator_role(principal.role) if principal.is_operator else None,
         scopes=principal.scopes,
-        confirm=partial(authenticator.confirm, principal),
+        confirm=partial(authenticator.revalidate, principal),
     )

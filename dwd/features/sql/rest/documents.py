@@ -36,7 +36,7 @@ class SqlQuery(RequestBody):
     page_rows: Annotated[int, Field(ge=1, le=PAGE_ROWS_MAX)] = 1_000
     """Maximum number of rows in a JSON page. A page has fewer if the rows are long."""
 
-    def statement(self, encoding: Encoding) -> Statement:
+    def to_statement(self, encoding: Encoding) -> Statement:
         """Converts the request to a `Statement`. Raises InvalidArgument sql.invalid_parameter."""
         given = self.parameters
         named = given if isinstance(given, dict) else {str(number): item for number, item in enumerate(given, 1)}

@@ -79,12 +79,12 @@ def sql_endpoints(queries: Queries, authenticator: Authenticator, pages: Pages) 
 
     async def run(exchange: Exchange) -> Reply:
         kind = _choose_media_type(exchange.head.headers.get("accept") or JSON)
-        options = await exchange.document(SqlQuery, BODY_BYTES_MAX)
+        options = await exchange.read_document(SqlQuery, BODY_BYTES_MAX)
         if kind == ARROW and options.mode != "run":
             raise InvalidArgument(
                 "rest.not_acceptable", "the Arrow format can return only rows", hint=f"set the Accept header to {JSON}"
             )
-        statement = options.statement(Encoding.ARROW if kind == ARROW else Encoding.JSON)
+        statement = options.to_statement(Encoding.ARROW if kind == ARROW else Encoding.JSON)
         accesses: dict[tuple[str, ...], Callable[[], Awaitable[object]]] = {}
         requester = token_requester(exchange.bearer, exchange.request, authenticator)
         answer = queries.run(replace(requester, accesses=accesses) if kind == JSON else requester, statement)

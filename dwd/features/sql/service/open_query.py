@@ -67,14 +67,14 @@ class OpenQuery:
         self._news.set()
 
     def stop(self, error: DwError) -> None:
-        """Makes `stoppable` raise `error` immediately. Only the first call has an effect."""
+        """Makes `cancel_on_stop` raise `error` immediately. Only the first call has an effect."""
         if self._stopped_by is None:
             self._stopped_by, self._offered = error, None
             if self._scope is not None:
                 self._scope.reschedule(asyncio.get_running_loop().time())
 
     @asynccontextmanager
-    async def stoppable(self) -> AsyncIterator[None]:
+    async def cancel_on_stop(self) -> AsyncIterator[None]:
         """Cancels the body of the `async with` block when `stop` is called, and raises the error that was passed to
         `stop`.
         """

@@ -168,7 +168,7 @@ class QueryService:
         trace = sampling.begin_request(self._clock)
         outcome: Summary | DwError = shutting_down_error()
         try:
-            async with run.stoppable():
+            async with run.cancel_on_stop():
                 outcome = await self._admit_and_execute(run)
         except Exception as error:  # noqa: BLE001 - any error must reach this caller and spare the others
             outcome = _to_client_error(error, run.entry.id)
@@ -235,7 +235,9 @@ class QueryService:
     async def _delay_after_failures(self, entry: Entry) -> None:
         if (allowed := settings.FAILURES.of(self._stored())) is None:
             return
-        if seconds := self._penalties.delay(entry.user, entry.address, self._clock.monotonic(), allowed=allowed):
+        if seconds := self._penalties.reserve_start(
+            entry.user, entry.address, self._clock.monotonic(), allowed=allowed
+        ):
             telemetry.DELAYED.add()
             if seconds > PAUSE_SECONDS_MAX:
                 error = Failure.TOO_MANY_FAILURES.error("too many of your queries have failed recently")

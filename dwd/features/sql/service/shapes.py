@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from dwd.base.remarks import without_secrets
+from dwd.base.remarks import mask_secrets
 from dwd.features.sql.guard.tokens import Kind, tokenize
 
 SHAPE_CHARACTERS_MAX = 1_000
@@ -43,7 +43,7 @@ def redact_statement(text: str, *, parsed: bool) -> str:
             whole = whole and not text[end:].strip()
             break
     shape = "".join(character if character.isprintable() else "?" for character in "".join(pieces).strip())
-    shape = without_secrets(shape)
+    shape = mask_secrets(shape)
     if shape and not parsed and not _STATEMENT.match(shape):
         return "?"
     return shape if whole and len(shape) <= SHAPE_CHARACTERS_MAX else f"{shape[:SHAPE_CHARACTERS_MAX]} {CUT}"

@@ -9,10 +9,10 @@ from dwd.features.sql.core.pages import Row
 from dwd.features.sql.core.ranges import ranges_contain
 from dwd.features.sql.core.scans import Scan
 from dwd.features.sql.tables.rights import USAGE, Right, ScanGuard
-from dwd.meta.usage import usage
+from dwd.meta.usage import iter_bucket_usage
 from dwd.objects.access.actions import Action
 from dwd.objects.authorisation import load_bucket_access
-from dwd.objects.bucket_listing import own_buckets
+from dwd.objects.bucket_listing import list_own_buckets
 from dwd.objects.context import Context
 from dwd.objects.values import BucketInfo
 
@@ -27,7 +27,7 @@ _ACTIONS = {
 async def bucket_rows(context: Context, access: ScanGuard, scan: Scan) -> AsyncGenerator[Iterable[Row], None]:
     """Yields pages of bucket rows. Raises PermissionDenied if a bucket policy denies a requested column."""
     async with access.passing(Right.LIST_BUCKETS):
-        buckets = await own_buckets(context, access.caller, deadline=context.clock.monotonic() + CALL_SECONDS)
+        buckets = await list_own_buckets(context, access.caller, deadline=context.clock.monotonic() + CALL_SECONDS)
     names, actions = scan.ranges("name"), [_ACTIONS[column] for column in scan.columns if column in _ACTIONS]
     for start in range(0, len(buckets), PAGE_BUCKETS):
         deadline = context.clock.monotonic() + CALL_SECONDS
@@ -42,7 +42,7 @@ async def bucket_rows(context: Context, access: ScanGuard, scan: Scan) -> AsyncG
                 bucket_access.require(action)
         sums = {info.name: dict.fromkeys(USAGE, 0) for info in page}
         if not set(USAGE).isdisjoint(scan.columns):
-            async for held in usage(context.meta, sums, deadline=deadline):
+            async for held in iter_bucket_usage(context.meta, sums, deadline=deadline):
                 for column, amount in zip(USAGE, (held.objects, held.bytes, held.stored), strict=True):
                     sums[held.bucket][column] += amount
         yield [{**_to_row(info), **sums[info.name]} for info in page]

@@ -7,7 +7,7 @@ from collections.abc import AsyncGenerator, Iterable
 from dwd.api.admin.events.reader import read_history
 from dwd.base.ids import event_name
 from dwd.features.context import FeatureContext
-from dwd.features.sql.core.errors import stale_table
+from dwd.features.sql.core.errors import stale_table_error
 from dwd.features.sql.core.pages import Row
 from dwd.features.sql.core.scans import Scan
 from dwd.meta.core.control.events.commands import EventRow, ListEvents
@@ -20,7 +20,7 @@ async def event_rows(context: FeatureContext, scan: Scan) -> AsyncGenerator[Iter
         query = ListEvents(before=before, since_unix_ms=since, latest=True)
         page, stale = await read_history(context, query)
         if stale:
-            raise stale_table("events", "dwctl events")
+            raise stale_table_error("events", "dwctl events")
         yield (_to_row(event) for event in reversed(page.events) if event.unix_ms < until)
         before, more = page.events[0].event if page.events else 0, page.more
 

@@ -30,7 +30,7 @@ from dwd.net.keys.data_keys import FORMAT, Scheme
 from dwd.net.middleware.request import Request
 from dwd.objects.access.actions import Action
 from dwd.objects.authorisation import BucketAccess, load_bucket_access
-from dwd.objects.bucket_listing import own_buckets
+from dwd.objects.bucket_listing import list_own_buckets
 from dwd.objects.consistency import begin_listing, require_listable
 from dwd.objects.context import ROWS_A_PIECE, Context, bucket_row, upgrade_pending_error
 from dwd.objects.core.headers import decode_headers
@@ -87,7 +87,7 @@ class ObjectScan:
                         yield self._written(bucket, page)
 
     async def _list_buckets(self) -> list[str]:
-        own = await own_buckets(self._context, self._access.caller, deadline=self._deadline())
+        own = await list_own_buckets(self._context, self._access.caller, deadline=self._deadline())
         names = {bucket.name for bucket in own if self._access.reaches(bucket.name)}
         for name in set(self._scan.named) - names:
             with suppress(NotFound):

@@ -14,9 +14,9 @@ import duckdb
 import pyarrow as pa
 
 from dwd.base.errors import DwError
-from dwd.features.sql.core.errors import CODES, Failure, out_of_memory, out_of_temporary_space, position
+from dwd.features.sql.core.errors import CODES, Failure, out_of_memory_error, position, temporary_space_error
 from dwd.features.sql.core.statements import Limits
-from dwd.features.sql.worker.files.reader_errors import reader_error
+from dwd.features.sql.worker.files.reader_errors import translate_reader_error
 from dwd.features.sql.worker.files.system import SCHEME, URL_PREFIX
 
 ORIGIN_FRAMES = 8
@@ -72,7 +72,7 @@ def translate_failure(error: Exception, limits: Limits) -> tuple[DwError, str]:
     if isinstance(error, DwError) and error.code in CODES:
         return error, ""
     if isinstance(error, MemoryError):
-        return out_of_memory(limits.memory_bytes), ""
+        return out_of_memory_error(limits.memory_bytes), ""
     if isinstance(error, RecursionError):
         return Failure.TOO_COMPLEX.error("the query or its data is nested too deeply"), ""
     # An error in mid-result comes through Arrow, which keeps only its text.
@@ -114,16 +114,16 @@ def _parse_error(error: str) -> tuple[str, str]:
 
 def _translate_error(kind: str, text: str, limits: Limits) -> DwError | None:
     if kind == "out of memory" and "max_temp_directory_size" in text:
-        return out_of_temporary_space(limits.temporary_bytes)
+        return temporary_space_error(limits.temporary_bytes)
     if kind == "out of memory" or (kind == "invalid" and "bad_alloc" in text):
-        return out_of_memory(limits.memory_bytes)
+        return out_of_memory_error(limits.memory_bytes)
     if kind in _LOCKED or "configuration has been locked" in text:
         return Failure.FORBIDDEN_FUNCTION.error("queries cannot access local files, extensions or settings")
     if kind == "invalid input" and text.startswith("JSON exceeds maximum recursion depth"):
         return Failure.TOO_COMPLEX.error(
             text, hint="use read(..., columns => {'name': 'JSON'}) to leave a value unparsed"
         )
-    if of_reader := reader_error(text):
+    if of_reader := translate_reader_error(text):
         return of_reader
     failure = _BY_KIND.get(kind)
     if check := _FAILED_CHECK.match(text):

@@ -22,7 +22,7 @@ from fsspec import AbstractFileSystem
 
 from dwd.base.errors import DwError
 from dwd.base.units import KIB
-from dwd.features.sql.core.errors import Failure, out_of_temporary_space
+from dwd.features.sql.core.errors import Failure, temporary_space_error
 
 DIRECTORY = "spill://query"
 PAGE_BYTES = 32 * KIB
@@ -89,7 +89,7 @@ class Spills(AbstractFileSystem):  # type: ignore[misc]
             size, end = self._sizes[path], start + len(data)
             self._stored_bytes += max(0, len(_page_range(0, end)) - len(_page_range(0, size))) * STORED_BYTES
             if self._stored_bytes > self._bytes_max:
-                self._fail(out_of_temporary_space(self._bytes_max))
+                self._fail(temporary_space_error(self._bytes_max))
             for page in _page_range(start, end):
                 begins = page * PAGE_BYTES
                 plain = data[max(0, begins - start) : begins + PAGE_BYTES - start]

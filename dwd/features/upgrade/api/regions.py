@@ -38,7 +38,7 @@ class RegionUpgradesServicer(region_upgrades_pb2_grpc.RegionUpgradesServicer):
         return await self._read_status()
 
     async def AllowRegionUpgrade(self, request: pb.AllowRegionUpgradeRequest, context: Context) -> pb.RegionUpgrade:
-        await self._agent.allow(request.target, by=str(peer_of(context)), waivable=request.waivable)
+        await self._agent.allow_upgrade(request.target, by=str(peer_of(context)), waivable=request.waivable)
         return await self._read_status()
 
     async def WithdrawFromRegionUpgrade(
@@ -48,8 +48,10 @@ class RegionUpgradesServicer(region_upgrades_pb2_grpc.RegionUpgradesServicer):
         return await self._read_status()
 
     async def _read_status(self) -> pb.RegionUpgrade:
-        consent, rollout = await self._agent.consent(), await self._rollouts.newest()
-        here = pb.RegionConsent(allows=consent.target, allowed_by=consent.by, percent=await self._weight.percent())
+        consent, rollout = await self._agent.read_consent(), await self._rollouts.newest()
+        here = pb.RegionConsent(
+            allows=consent.target, allowed_by=consent.by, percent=await self._weight.compute_percent()
+        )
         here.waivable.extend(consent.waivable)
         if (claim := consent.live_claim) is not None:
             here.steered_by = f"{job_name(JobId(claim.warrant.job))} of region {claim.region}"

@@ -24,8 +24,8 @@ from dwd.base.units import natural_sort_key
 from dwd.base.version import VERSION
 from dwd.features.context import FeatureContext
 from dwd.features.upgrade.core.arguments import parse_spec
-from dwd.features.upgrade.core.preflight import blockers
-from dwd.features.upgrade.core.status import Waits, describe_rollback, job_of
+from dwd.features.upgrade.core.preflight import list_blocking_checks
+from dwd.features.upgrade.core.status import Waits, describe_rollback, find_upgrade_job
 from dwd.features.upgrade.core.status import upgrade_status as status_of
 from dwd.features.upgrade.core.values import FINALIZE, ROLL, NodeUpgrade, Phase, Upgrade
 from dwd.features.upgrade.migrations.engine import MigrationEngine
@@ -52,7 +52,7 @@ class UpgradesServicer(upgrades_pb2_grpc.UpgradesServicer):
         require_job(self._context.role_of(peer_of(context)), ROLL)
         spec = parse_spec(request.arguments, method=self._service.method)
         findings = await self._service.findings(spec)
-        blocking, reply = blockers(findings, spec.waived), pb.CheckUpgradeReply()
+        blocking, reply = list_blocking_checks(findings, spec.waived), pb.CheckUpgradeReply()
         for finding in findings:
             state = "passed" if finding.passed else "blocks" if finding in blocking else "waived"
             reply.checks.add(
@@ -64,7 +64,7 @@ class UpgradesServicer(upgrades_pb2_grpc.UpgradesServicer):
         return await upgrade_status(self._context, request.number)
 
     async def ListUpgrades(self, request: pb.ListUpgradesRequest, context: Context) -> pb.ListUpgradesReply:
-        upgrades, _ = await history(self._context)
+        upgrades, _ = await read_upgrade_history(self._context)
         return pb.ListUpgradesReply(upgrades=map(upgrade_info, reversed(upgrades)))
 
     async def PauseUpgrade(self, request: pb.PauseUpgradeRequest, context: Context) -> jobs_pb2.JobInfo:
@@ -88,7 +88,7 @@ class UpgradesServicer(upgrades_pb2_grpc.UpgradesServicer):
 
         Otherwise a caller who may not finalize could do so by resuming the upgrade.
         """
-        if (row := await self._service.job()) is not None:
+        if (row := await self._service.find_live_job()) is not None:
             kind = row.kind
         else:
             kind = FINALIZE if (await self._service.store.require_newest()).phase is Phase.FINALIZING else ROLL
@@ -147,12 +147,12 @@ async def upgrade_status(context: FeatureContext, number: int) -> pb.UpgradeStat
     """
     store, view = UpgradeStore(context.meta, context.clock), context.meta.view
     nodes = sorted((await cluster_status(context)).nodes, key=lambda node: natural_sort_key(node.name))
-    upgrades, stale = await history(context)
+    upgrades, stale = await read_upgrade_history(context)
     newest = upgrades[-1] if upgrades else None
     shown = next((upgrade for upgrade in upgrades if upgrade.number == number), None) if number else newest
     if number and shown is None:
         raise NotFound("upgrade.not_found", f"upgrade {number} not found", hint="see `dwctl upgrade history`")
-    job, active = job_of(view.live_jobs()), context.meta.version(CONTROL_GROUP)
+    job, active = find_upgrade_job(view.live_jobs()), context.meta.version(CONTROL_GROUP)
     finalized = series_at(active)
     status = status_of(newest, job, {Release.parse(node.version) for node in nodes if node.version}, finalized)
     reply = pb.UpgradeStatus(
@@ -184,7 +184,7 @@ async def upgrade_status(context: FeatureContext, number: int) -> pb.UpgradeStat
     return reply
 
 
-async def history(context: FeatureContext) -> tuple[list[Upgrade], bool]:
+async def read_upgrade_history(context: FeatureContext) -> tuple[list[Upgrade], bool]:
     """Returns the upgrades, the oldest first, and whether they may be stale."""
     store = UpgradeStore(context.meta, context.clock)
     return await _read_fresh_or_cached(store.history(), partial(store.read_cached_history, context.meta.view))

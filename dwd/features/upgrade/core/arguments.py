@@ -25,11 +25,11 @@ _NAMES = ("target", "method", "canary", "on_failure", "waive", *_RANGES)
 def parse_spec(arguments: Mapping[str, str], *, method: Method = Method.SLOTS) -> UpgradeSpec:
     """Parses the job's arguments, with `method` as the default method. Raises InvalidArgument."""
     if unknown := sorted(arguments.keys() - set(_NAMES)):
-        raise bad_arguments(
+        raise bad_arguments_error(
             f"unknown upgrade argument {unknown[0][:40]!r}", f"supported arguments: {', '.join(_NAMES)}"
         )
     if "target" not in arguments:
-        raise bad_arguments("an upgrade requires a target release", "specify a release, such as 1.1.0")
+        raise bad_arguments_error("an upgrade requires a target release", "specify a release, such as 1.1.0")
     numbers = {name: _parse_in_range(name, arguments[name]) for name in _RANGES if name in arguments}
     return UpgradeSpec(
         target=str(Release.parse(arguments["target"])),
@@ -44,7 +44,7 @@ def parse_spec(arguments: Mapping[str, str], *, method: Method = Method.SLOTS) -
     )
 
 
-def bad_arguments(message: str, hint: str) -> InvalidArgument:
+def bad_arguments_error(message: str, hint: str) -> InvalidArgument:
     return InvalidArgument(_BAD, message, hint=hint)
 
 
@@ -52,5 +52,5 @@ def _parse_in_range(name: str, text: str) -> int:
     least, most = _RANGES[name]
     if (number := parse_number(text)) is None or not least <= number <= most:
         unit = "nodes" if name == "at_once" else "seconds"
-        raise bad_arguments(f"{name} is out of range", f"specify {least} to {most} {unit}")
+        raise bad_arguments_error(f"{name} is out of range", f"specify {least} to {most} {unit}")
     return number

@@ -88,7 +88,7 @@ def has_restarted(watch: SoakCursor, uptime_seconds: float, now_ms: int) -> bool
     return bool(watch.looks) and uptime_seconds < max(watch.uptime_seconds, unseen_seconds - START_SLACK_SECONDS)
 
 
-def child_fault(watch: SoakCursor, node: NodeSnapshot, now_ms: int) -> str:
+def describe_child_failure(watch: SoakCursor, node: NodeSnapshot, now_ms: int) -> str:
     """Describes a gateway worker or device process that exited during the soak, or returns an empty string."""
     watched_seconds = watch.seconds + (now_ms - watch.seen_unix_ms) / 1000 if watch.looks else 0.0
     is_recent = node.child_failure_age_seconds <= watched_seconds + START_SLACK_SECONDS

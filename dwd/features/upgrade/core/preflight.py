@@ -16,7 +16,7 @@ from dwd.base.installation import Fitness, Installation
 from dwd.base.policy import Goal
 from dwd.base.releases import SERIES, Release, Series
 from dwd.base.slo.objectives import Unit
-from dwd.base.units import DAY_SECONDS, GIB, counted, first_few, format_bytes, format_duration, time_left
+from dwd.base.units import DAY_SECONDS, GIB, counted, first_few, format_bytes, format_duration, format_time_left
 from dwd.cluster.decommission.core.facts import group_name
 from dwd.cluster.survival.core.goals import BucketGoal, GoalState, GoalStatus
 from dwd.cluster.survival.core.loss_analysis import LossAnalysis
@@ -202,7 +202,7 @@ def check_certificates(credentials: Sequence[Credential]) -> PreflightResult:
     """Checks that no renewal is overdue, because a node with an expired certificate cannot rejoin after its restart."""
     if overdue := [cert for cert in credentials if cert.alarmed]:
         faults = [
-            f"the certificate of {cert.holder} has not been renewed (time left: {time_left(cert.seconds_left)})"
+            f"the certificate of {cert.holder} has not been renewed (time left: {format_time_left(cert.seconds_left)})"
             for cert in overdue
         ]
         valid = all(cert.seconds_left > 0 for cert in overdue)
@@ -210,7 +210,7 @@ def check_certificates(credentials: Sequence[Credential]) -> PreflightResult:
             Check.CERTIFICATES, faults, "run `dwctl doctor` to see how to renew it", waivable=valid
         )
     least = min((cert.seconds_left for cert in credentials), default=0)
-    return build_passed_result(Check.CERTIFICATES, f"the next certificate expires in {time_left(least)}")
+    return build_passed_result(Check.CERTIFICATES, f"the next certificate expires in {format_time_left(least)}")
 
 
 def check_backups(unsaved_seconds: Mapping[str, float | None]) -> PreflightResult:
@@ -257,7 +257,7 @@ def check_waivers(waived: Collection[str]) -> None:
             raise InvalidArgument("upgrade.no_waiver", f"{name[:64]!r} {why}", hint=hint)
 
 
-def blockers(findings: Sequence[PreflightResult], waived: Collection[str]) -> list[PreflightResult]:
+def list_blocking_checks(findings: Sequence[PreflightResult], waived: Collection[str]) -> list[PreflightResult]:
     return [
         finding for finding in findings if not finding.passed and not (finding.waivable and finding.check in waived)
     ]
@@ -270,7 +270,7 @@ def require_no_blockers(findings: Sequence[PreflightResult], waived: Collection[
     whatever `check_waivers` raises.
     """
     check_waivers(waived)
-    if blocking := blockers(findings, waived):
+    if blocking := list_blocking_checks(findings, waived):
         hints = [
             f"{finding.check}: {finding.hint}" + (f", or pass `--waive {finding.check}`" if finding.waivable else "")
             for finding in blocking

@@ -77,7 +77,7 @@ class ClusterSnapshot:
         names = [group_name(group) for group, state in self.groups.items() if state is None]
         return f"no leader for {first_few(names)}" if names else ""
 
-    def commits(self) -> dict[GroupId, int]:
+    def commit_indexes(self) -> dict[GroupId, int]:
         return {group: state.commit for group, state in self.groups.items() if state is not None}
 
 

@@ -43,7 +43,7 @@ class UpgradeStatus:
     """When the upgrade began waiting to be finalized. This is unknown if the nodes were switched manually."""
 
 
-def job_of(live: Sequence[JobRow]) -> JobRow | None:
+def find_upgrade_job(live: Sequence[JobRow]) -> JobRow | None:
     """Returns the newest upgrade job, if any. Several can be live, because a rollback takes over from a rollout."""
     return max((row for row in live if row.kind in {ROLL, ROLLBACK, FINALIZE}), key=lambda row: row.job, default=None)
 

@@ -55,7 +55,7 @@ class JoinSecret:
             tokens={key.removeprefix(_POD): token for key, token in data.items() if key.startswith(_POD)},
         )
 
-    async def claim(self, cluster: str) -> JoinState:
+    async def claim_for_cluster(self, cluster: str) -> JoinState:
         """Writes the cluster's id, unless it is already set. Raises SafetyRefused if a different id is set."""
         state = await self.read()
         for _ in range(CLAIMS_MAX):

@@ -30,7 +30,7 @@ class JoinTokenIssuer:
     async def work(self) -> Progress:
         if not self._context.meta.leads(CONTROL_GROUP):
             return Progress.IDLE
-        state = await self._secret.claim(self._context.cluster)  # the Secret may have been recreated
+        state = await self._secret.claim_for_cluster(self._context.cluster)  # the Secret may have been recreated
         if not state.waiting_pods:
             return Progress.IDLE
         pod = state.waiting_pods[0]

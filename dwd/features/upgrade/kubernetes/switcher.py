@@ -11,7 +11,14 @@ from dwd.base.errors import Conflict, NotFound, Unavailable
 from dwd.base.installation import Fitness, Installation
 from dwd.base.releases import Release
 from dwd.features.upgrade.kubernetes.core import release_check, switch_plan
-from dwd.features.upgrade.kubernetes.core.objects import Pod, Resource, StatefulSet, ordinal_of, pod_of, stateful_set_of
+from dwd.features.upgrade.kubernetes.core.objects import (
+    Pod,
+    Resource,
+    StatefulSet,
+    ordinal_of,
+    parse_pod,
+    parse_stateful_set,
+)
 from dwd.features.upgrade.kubernetes.ports import ApiServer
 from dwd.features.upgrade.ports import Confirm, confirm_always
 from dwd.meta.core.control.rows import NodeRow
@@ -39,7 +46,7 @@ class KubernetesSwitcher:
         """Returns the release and state of the node's pod, or None if the pod does not exist."""
         ordinal = self._parse_ordinal(node)
         stateful_set, pod = await self._read_stateful_set(), await self._read_pod(ordinal)
-        return None if pod is None else switch_plan.installation(stateful_set, pod, ordinal)
+        return None if pod is None else switch_plan.installation_of_pod(stateful_set, pod, ordinal)
 
     async def examine(self, node: NodeRow, release: Release) -> Fitness:
         """Checks in an ephemeral container whether the release could run in the node's pod."""
@@ -77,7 +84,7 @@ class KubernetesSwitcher:
         plan = switch_plan.plan_switch(stateful_set, pods, ordinal, release)
         await confirm()  # the changes below apply only to the version and the pod that were read before this
         if plan.changes is not None:
-            stateful_set = stateful_set_of(await self._api.patch(Resource.STATEFUL_SET, self._name, plan.changes))
+            stateful_set = parse_stateful_set(await self._api.patch(Resource.STATEFUL_SET, self._name, plan.changes))
         if plan.delete is None:
             return True
         if not stateful_set.observed:  # the controller would make the next pod from the template before
@@ -90,11 +97,11 @@ class KubernetesSwitcher:
         return ordinal_of(self._name, node.name)
 
     async def _read_stateful_set(self) -> StatefulSet:
-        return stateful_set_of(await self._api.get(Resource.STATEFUL_SET, self._name))
+        return parse_stateful_set(await self._api.get(Resource.STATEFUL_SET, self._name))
 
     async def _read_pod(self, ordinal: int) -> Pod | None:
         with suppress(NotFound):
-            return pod_of(await self._api.get(Resource.POD, f"{self._name}-{ordinal}"))
+            return parse_pod(await self._api.get(Resource.POD, f"{self._name}-{ordinal}"))
         return None
 
 

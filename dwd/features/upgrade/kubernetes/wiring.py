@@ -13,12 +13,12 @@ from dwd.features.upgrade.kubernetes.join_token_issuer import JoinTokenIssuer
 from dwd.features.upgrade.kubernetes.switcher import KubernetesSwitcher
 
 
-def token_issuer(context: FeatureContext) -> JoinTokenIssuer:
+def build_token_issuer(context: FeatureContext) -> JoinTokenIssuer:
     section = context.get(Kubernetes)
     secret = JoinSecret(PodApi(section.account_dir, os.environ), section.stateful_set)
     return JoinTokenIssuer(context, secret, context.get(AuditContext).recorder)
 
 
-def switcher(context: FeatureContext) -> KubernetesSwitcher:
+def build_kubernetes_switcher(context: FeatureContext) -> KubernetesSwitcher:
     section = context.get(Kubernetes)
     return KubernetesSwitcher(PodApi(section.account_dir, os.environ), section.stateful_set, context.clock)

@@ -15,7 +15,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError, SafetyRefused, Unavailable, VersionRefused, WrongShard
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, LogIndex
 from dwd.base.limits import CALL_SECONDS
-from dwd.base.migrations import Description, Scope, checksum_changed
+from dwd.base.migrations import Description, Scope, checksum_changed_error
 from dwd.features.upgrade.migrations.ports import LONG_SECONDS, MigratingMeta, MigratingNodes, NodeVersions
 from dwd.features.upgrade.migrations.status import DryRun, MigrationStatus, applies_to_group, migration_status
 from dwd.meta.core.command_versions import TOO_EARLY
@@ -82,7 +82,7 @@ class MigrationEngine:
             return Ledger(version=active, index=LogIndex(0), rows=())
         return await self._ask(group)
 
-    async def ledgers(self) -> dict[GroupId, Ledger]:
+    async def read_migration_histories(self) -> dict[GroupId, Ledger]:
         """Returns the migration history of every group."""
         for _ in range(SURVEYS_MAX):
             with suppress(WrongShard):
@@ -91,7 +91,7 @@ class MigrationEngine:
 
     async def survey(self) -> list[MigrationStatus]:
         """Returns the progress of each group migration that this binary knows."""
-        ledgers = await self.ledgers()
+        ledgers = await self.read_migration_histories()
         return [
             migration_status(migration.description, ledgers, await self._count_rows_by_group(migration, ledgers))
             for migration in self._known.migrations
@@ -99,7 +99,7 @@ class MigrationEngine:
 
     async def dry_run(self, job: RunningJob | None = None, *, rows_per_second: int = ROWS_PER_SECOND) -> DryRun:
         """Dry-runs the pending migrations on a copy of each group, on a follower if possible."""
-        ledgers, groups = await self.ledgers(), set[GroupId]()
+        ledgers, groups = await self.read_migration_histories(), set[GroupId]()
         for migration in self._known.migrations:
             groups.update(
                 group for group, size in (await self._count_rows_by_group(migration, ledgers)).items() if size
@@ -151,11 +151,11 @@ class MigrationEngine:
                 ) from reply
             for version, checksum in reply.checksums.items():  # an upgrade that skips a series passes several
                 if version <= self.newest and checksum != self._known.checksum(version):
-                    raise checksum_changed(f"a migration of version {version}", f"the binary of {row.name}")
+                    raise checksum_changed_error(f"a migration of version {version}", f"the binary of {row.name}")
 
     async def way_back(self, version: int) -> tuple[str, ...]:
         """Describes a rollback to `version`. Raises SafetyRefused if a migration is irreversible."""
-        ledgers = (await self.ledgers()).values()
+        ledgers = (await self.read_migration_histories()).values()
         highest = max(ledger.version for ledger in ledgers)
         begun = [step.description for step in self._known.migrations if any(g.row(step.number) for g in ledgers)]
         begun = [step for step in (*begun, *self.offline) if version < step.version <= highest]

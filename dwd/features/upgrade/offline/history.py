@@ -15,7 +15,7 @@ from pathlib import Path
 from dwd.base.errors import Corrupt, VersionRefused
 from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
-from dwd.base.migrations import Scope, checksum_changed
+from dwd.base.migrations import Scope, checksum_changed_error
 from dwd.base.version import VERSION
 from dwd.features.upgrade.offline.definitions import Catalogue
 from dwd.runtime.files import Files
@@ -66,7 +66,7 @@ class MigrationHistory:
         for row in self.rows():
             what = f"migration {row.number} ({row.name})"
             if checksums.get(row.number, row.checksum) != row.checksum:
-                raise checksum_changed(what, str(self._directory))
+                raise checksum_changed_error(what, str(self._directory))
             # A settings file speaks for itself, and may have been replaced since.
             if row.number not in checksums and row.scope != Scope.CONFIGURATION:
                 raise VersionRefused(

@@ -17,7 +17,7 @@ from dwd.base.limits import CALL_SECONDS
 from dwd.base.regions import Federation, Region
 from dwd.base.releases import Release, Series, skips_a_series
 from dwd.base.units import first_few
-from dwd.features.upgrade.core.arguments import bad_arguments, parse_spec
+from dwd.features.upgrade.core.arguments import bad_arguments_error, parse_spec
 from dwd.features.upgrade.core.preflight import WAIVABLE, Check, build_failed_result
 from dwd.features.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, Phase, PreflightResult, Upgrade
 from dwd.features.upgrade.preflight import PREFLIGHT_SECONDS
@@ -89,14 +89,14 @@ class RegionAgent:
         seconds = PLAN_SECONDS if isinstance(request, PlanRegion | RollRegion) else ASK_SECONDS
         return await self._links.ask(region, request, deadline=self._clock.monotonic() + seconds)
 
-    async def consent(self) -> Consent:
+    async def read_consent(self) -> Consent:
         record = await self._consents.find(OWN)
         return record.value if record else Consent()
 
-    async def allow(self, target: str, *, by: str, waivable: Sequence[str] = ()) -> Consent:
+    async def allow_upgrade(self, target: str, *, by: str, waivable: Sequence[str] = ()) -> Consent:
         """Lets other regions upgrade this one to the release. Raises InvalidArgument, NotFound."""
         if unknown := [check for check in waivable if check not in WAIVABLE]:
-            raise bad_arguments(
+            raise bad_arguments_error(
                 f"{unknown[0][:40]!r} cannot be waived", f"checks that can be waived: {', '.join(sorted(WAIVABLE))}"
             )
         release, _ = str(Release.parse(target)), self._own()
@@ -113,7 +113,7 @@ class RegionAgent:
         federation = self._federation()
         if federation is None or not versions.passed or target.series == self._series().name:
             return versions
-        others = federation.others()
+        others = federation.other_regions()
         region_series = list(zip(others, await asyncio.gather(*map(self._query_series, others)), strict=True))
         if faults := [
             f"region {region.name} is at {series}, which is not compatible with {target}"
@@ -149,10 +149,10 @@ class RegionAgent:
         phase = _get_phase_for_target(await self._upgrades.newest(), target)
         if phase in UPGRADED:
             return RegionPlan(upgraded=True)
-        claims.require_consent(await self.consent(), target, asker=asker, own=self._own())
+        claims.require_consent(await self.read_consent(), target, asker=asker, own=self._own())
         if phase is not None:
             return RegionPlan(warnings=(f"its upgrade has already started and is in phase {phase.value!r}",))
-        claims.require_waivers(await self.consent(), parse_spec(arguments).waived, asker=asker, own=self._own())
+        claims.require_waivers(await self.read_consent(), parse_spec(arguments).waived, asker=asker, own=self._own())
         try:
             plan, _ = await self._jobs.plan(ROLL, arguments, force=False)
         except DwError as error:
@@ -170,7 +170,7 @@ class RegionAgent:
         if progress.phase or progress.rolls:
             return progress
         arguments = _index_by_name(request.arguments) | {"target": claim.warrant.target}
-        claims.require_waivers(await self.consent(), parse_spec(arguments).waived, asker=asker, own=self._own())
+        claims.require_waivers(await self.read_consent(), parse_spec(arguments).waived, asker=asker, own=self._own())
         await self._jobs.start(
             ROLL,
             arguments,
@@ -185,7 +185,7 @@ class RegionAgent:
         return RegionProgress()
 
     async def _read_claimant(self, _asker: Region, _request: AskClaimant) -> Claimant:
-        claim = (await self.consent()).live_claim
+        claim = (await self.read_consent()).live_claim
         claimant = Claimant(region=claim.region, job=claim.warrant.job) if claim else Claimant()
         return replace(claimant, series=self._series().name)
 

@@ -82,7 +82,7 @@ class RegionsKind:
     async def run(self, job: RunningJob) -> None:
         rollout = self._create_run(job)
         try:
-            await (rollout.upgrade_region(rollout.regions[job.step - 1]) if job.step else rollout.claim())
+            await (rollout.upgrade_region(rollout.regions[job.step - 1]) if job.step else rollout.claim_regions())
         except DwError as error:
             if not error.retryable and error.code != FENCED:
                 await rollout.end(error.message)
@@ -111,7 +111,7 @@ class _RolloutRun:
         self.target, self.regions = self._spec.target, [leg.region for leg in self._planned.legs]
         self._warrant = Warrant(target=self.target, job=job.id, epoch=job.fence.epoch)
 
-    async def claim(self) -> None:
+    async def claim_regions(self) -> None:
         """Claims all regions first, so that another region's job cannot drain a second one at the same time."""
         await self._rollouts.open(self._job, self._planned)
         for name in self.regions:
@@ -230,7 +230,7 @@ class _RolloutRun:
             if error.code != TOO_OLD:
                 raise
             return False
-        own = (await self._failover.paxos.federation(deadline=self._failover.soon())).own
+        own = (await self._failover.paxos.read_federation(deadline=self._failover.soon())).own
         return claimant not in {Claimant(), Claimant(region=own.name, job=self._job.id)}
 
     async def _describe_lag(self, source: Region, targets: Sequence[Region]) -> str:
@@ -260,7 +260,7 @@ class _RolloutRun:
     async def _ask(self, name: str, request: Ask[A]) -> A:
         region = (await self._failover.read_config()).region_by_name(name)
         try:
-            with region_errors(region):
+            with label_region_errors(region):
                 return await self._agent.ask(region, request)
         except Conflict as error:
             if error.code == SUPERSEDED:
@@ -320,7 +320,7 @@ async def plan_rollout(spec: RolloutSpec, agent: RegionAgent, failover: Failover
 
 
 @contextmanager
-def region_errors(region: Region) -> Iterator[None]:
+def label_region_errors(region: Region) -> Iterator[None]:
     """Adds the region's name to errors raised in the block."""
     try:
         yield
@@ -341,7 +341,7 @@ async def _plan_region(
 ) -> _PlannedRegion:
     name = region.name
     try:
-        with region_errors(region):
+        with label_region_errors(region):
             plan = await agent.ask(region, PlanRegion(arguments=spec.roll))
     except (Unavailable, DeadlineExceeded) as error:
         hint = "restore access to the region, or select the others with --region and upgrade it later"

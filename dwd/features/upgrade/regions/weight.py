@@ -31,7 +31,7 @@ class Weight:
         self._consents = Records(CONSENTS, Consent, meta=meta, clock=clock)
         self._upgrades = UpgradeStore(meta, clock)
 
-    async def percent(self) -> int:
+    async def compute_percent(self) -> int:
         """Returns the requested weight, or the full weight while no other region can take the clients."""
         view = self._meta.view
         if view.topology_or_none() is None or (federation := view.federation()) is None:

@@ -23,7 +23,7 @@ from dwd.base.errors import Corrupt, InvalidArgument, NotFound
 from dwd.base.json_form import to_json
 from dwd.base.releases import Release
 from dwd.base.units import MIB
-from dwd.features.upgrade.slots.core.manifest import WHEELS_MAX, Manifest, Wheel, signed_message, verify_manifest
+from dwd.features.upgrade.slots.core.manifest import WHEELS_MAX, Manifest, Wheel, message_to_sign, verify_manifest
 from dwd.runtime import portable
 from dwd.runtime.system_errors import translate_os_error
 
@@ -45,7 +45,7 @@ def pack(sources: Sequence[Path], out: Path, sign: Callable[[bytes], bytes]) -> 
         with scratch.open("wb") as stream:
             with zipfile.ZipFile(stream, "w") as archive:
                 archive.writestr(zipfile.ZipInfo(MANIFEST), encoded)
-                archive.writestr(zipfile.ZipInfo(SIGNATURE), sign(signed_message(encoded)))
+                archive.writestr(zipfile.ZipInfo(SIGNATURE), sign(message_to_sign(encoded)))
                 for path in paths:
                     with path.open("rb") as wheel, archive.open(zipfile.ZipInfo(f"wheels/{path.name}"), "w") as entry:
                         shutil.copyfileobj(wheel, entry, MIB)

@@ -45,8 +45,8 @@ def prune(release_dir: ReleaseDirectory, activation: ActivationRecord | None) ->
     Raises NotFound if the active release is not installed.
     """
     with release_dir.lock_for_change():
-        release_dir.sweep(".new-*")
-        release_dir.sweep(".old-*")
+        release_dir.remove_leftovers(".new-*")
+        release_dir.remove_leftovers(".old-*")
     if activation is None:
         return PruneResult(removed=(), kept=dict.fromkeys(release_dir.releases(), "no release is active yet"))
     active = release_dir.slot(

@@ -107,7 +107,7 @@ def _resolve_install_path(name: str) -> PurePosixPath | None:
     return PurePosixPath(*path.parts[2:]) if path.parts[1:2] in {("purelib",), ("platlib",)} else None
 
 
-def finish(root: Path, home: Path, release: Release, libraries: Path | None) -> None:
+def finish_environment(root: Path, home: Path, release: Release, libraries: Path | None) -> None:
     """Prepares the environment to run from `home`, and tests it. Raises InvalidArgument if it cannot run."""
     own = _find_dwd_distribution([root / _PACKAGES, *filter(None, [libraries])])
     for entry in own.entry_points.select(group="console_scripts"):
@@ -116,7 +116,7 @@ def finish(root: Path, home: Path, release: Release, libraries: Path | None) -> 
         script.chmod(0o755)
     # The daemon may not write here, and would compile at every start. Some libraries hold files that do not compile.
     _run_python(root, ["-m", "compileall", "-qq", str(root / _PACKAGES)], COMPILE_SECONDS)
-    if (reported := release_of(root)) != release:
+    if (reported := query_release(root)) != release:
         raise InvalidArgument(
             "slot.broken", f"the wheel of {release} contains release {reported}", hint="pack the artifact again"
         )
@@ -143,7 +143,7 @@ def _find_dwd_distribution(searched: Sequence[Path]) -> importlib.metadata.Distr
     return present["dwd"]
 
 
-def release_of(root: Path) -> Release:
+def query_release(root: Path) -> Release:
     """Asks the dwd of an environment which release it is. Raises InvalidArgument."""
     result = _run_python(root, [str(root / "bin" / "dwd"), "--version"], ASK_SECONDS)
     if result.returncode != 0:

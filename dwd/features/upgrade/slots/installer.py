@@ -60,7 +60,7 @@ def install(
             _prepare_build_directory(unfinished, origin)
             _unpack(artefact, unfinished, lent, report)
             report(f"compiling and checking {slot.release}; this can take several minutes")
-            environment.finish(unfinished, slot.path, slot.release, lent)
+            environment.finish_environment(unfinished, slot.path, slot.release, lent)
             shutil.rmtree(unfinished / PROGRESS)
             report("syncing to disk")
             _sync_file_system(unfinished)
@@ -80,7 +80,7 @@ def adopt(release_dir: ReleaseDirectory, root: Path) -> InstallResult:
     """
     target = root.resolve()
     environment.require_trusted_owner(target)
-    slot = release_dir.locate_slot(environment.release_of(target))
+    slot = release_dir.locate_slot(environment.query_release(target))
     with release_dir.lock_for_change():
         if os.path.lexists(slot.path):
             if slot.path.resolve() != target:

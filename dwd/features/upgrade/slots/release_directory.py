@@ -111,7 +111,7 @@ class ReleaseDirectory:
                 )
         return {path.stem: _read_public_key(path) for path in paths}
 
-    def trust(self, key_file: Path) -> bool:
+    def add_trusted_key(self, key_file: Path) -> bool:
         """Adds a trusted key, and returns whether it is new. Raises InvalidArgument, AlreadyExists."""
         key, target = _read_public_key(key_file), self.root / "trusted" / f"{key_file.stem}.pub"
         with self.lock_for_change():
@@ -137,10 +137,10 @@ class ReleaseDirectory:
             except BlockingIOError as error:
                 hint = "switch to another release, or restart the supervisor if it runs from this slot"
                 raise SafetyRefused("slot.in_use", f"a process is running from {slot.path}", hint=hint) from error
-            self.sweep(".old-*")
+            self.remove_leftovers(".old-*")
             slot.path.rename(self.root / f".old-{release}")
             OsFiles().sync_directory(self.root)
-            self.sweep(".old-*")
+            self.remove_leftovers(".old-*")
 
     def _require_no_borrower(self, lender: Slot) -> None:
         for release in self.releases():
@@ -149,7 +149,7 @@ class ReleaseDirectory:
                 hint = f"remove {release} first"
                 raise SafetyRefused("slot.in_use", f"{release} uses the libraries of {lender.release}", hint=hint)
 
-    def sweep(self, pattern: str) -> None:
+    def remove_leftovers(self, pattern: str) -> None:
         """Deletes what unfinished changes left. Call it inside `lock_for_change`."""
         for path in self.root.glob(pattern):
             if path.is_symlink():

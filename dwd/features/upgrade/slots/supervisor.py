@@ -184,7 +184,7 @@ class Supervisor:
         await self._stop_daemon(0)
 
     def _schedule_restart(self, how: str) -> None:
-        self._pause_seconds = stints.longer_pause(self._pause_seconds)
+        self._pause_seconds = stints.next_restart_delay(self._pause_seconds)
         self._start_at = self._clock.monotonic() + self._pause_seconds
         self._report_status(f"{self._activation.release} ended with {how}; restarting in {self._pause_seconds:g} s")
         self._save_activation(stints.record_crash(self._activation, how))

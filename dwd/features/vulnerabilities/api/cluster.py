@@ -54,7 +54,7 @@ class ClusterScans:
         self.own = own
         self._others, self._channels, self._clock = others, channels, clock
 
-    async def inventory(self) -> Inventory:
+    async def collect_inventory(self) -> Inventory:
         nodes_by_reply: dict[bytes, list[str]] = defaultdict(list)  # most nodes say the same, and it is kept once
 
         async def fetch_inventory(stub: AdvisoriesAsyncStub, name: str, seconds: float) -> None:
@@ -79,9 +79,9 @@ class ClusterScans:
         scans += [NodeScan(node=name, verdict=ScanOutcome.UNKNOWN, doubts=(why,)) for name, why in silent.items()]
         return tuple(sorted(scans, key=lambda scan: natural_sort_key(scan.node)))
 
-    async def evidence(self) -> dict[str, bytes]:
+    async def collect_evidence(self) -> dict[str, bytes]:
         """Returns the SBOM of the cluster and the last scans of its nodes, by the names of their files."""
-        inventory, scans = await asyncio.gather(self.inventory(), self.last_scans())
+        inventory, scans = await asyncio.gather(self.collect_inventory(), self.last_scans())
         sbom, now = await lazy.load("dwd.features.vulnerabilities.core.sbom:sbom"), self._clock.unix_ms()
         return {
             "sbom.cdx.json": await asyncio.to_thread(sbom, inventory.components, now_unix_ms=now, gaps=inventory.gaps),

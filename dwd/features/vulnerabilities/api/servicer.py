@@ -22,7 +22,9 @@ class AdvisoriesServicer(advisories_pb2_grpc.AdvisoriesServicer):
     async def GetInventory(self, request: pb.GetInventoryRequest, context: Context) -> pb.Inventory:
         scans = self._scans
         inventory = (
-            Inventory(components=await scans.own.components(), gaps=()) if request.local else await scans.inventory()
+            Inventory(components=await scans.own.components(), gaps=())
+            if request.local
+            else await scans.collect_inventory()
         )
         components = await asyncio.to_thread(
             lambda: [component_message(component) for component in inventory.components]

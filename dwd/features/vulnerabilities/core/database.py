@@ -41,7 +41,7 @@ class Head:
     """Whether the database lacks CVEs to which NVD has added no CPE, as those built before release 1.2 do."""
 
 
-def public_key(text: str) -> Ed25519PublicKey:
+def parse_public_key(text: str) -> Ed25519PublicKey:
     """Parses a hexadecimal public key. Raises InvalidArgument advisories.bad_key."""
     try:
         return Ed25519PublicKey.from_public_bytes(bytes.fromhex(text))

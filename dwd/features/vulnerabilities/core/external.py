@@ -7,7 +7,7 @@ from typing import Annotated, TypeVar
 from pydantic import BaseModel, ConfigDict, StringConstraints, ValidationError
 
 from dwd.base.errors import Corrupt
-from dwd.features.vulnerabilities.core.values import sanitized
+from dwd.features.vulnerabilities.core.values import sanitize_text
 
 Word = Annotated[str, StringConstraints(pattern=r"^[!-~]{1,128}$")]
 """An ID, name or version, restricted to characters that are safe to print."""
@@ -29,4 +29,4 @@ def read(shape: type[F], document: object, what: str) -> F:
     except ValidationError as error:
         first = error.errors()[0]
         why = f"{'.'.join(map(str, first['loc']))}: {first['msg']}".removeprefix(": ")
-        raise Corrupt("advisories.malformed", f"cannot parse {what} ({sanitized(why)})") from None
+        raise Corrupt("advisories.malformed", f"cannot parse {what} ({sanitize_text(why)})") from None

@@ -15,7 +15,7 @@ from datetime import UTC, date, datetime
 from dwd.base.formats.advisories import Severity
 from dwd.base.units import format_time
 from dwd.features.vulnerabilities.core.ignores import Ignore
-from dwd.features.vulnerabilities.core.ratings import worst
+from dwd.features.vulnerabilities.core.ratings import worst_rating
 from dwd.features.vulnerabilities.core.values import (
     Advisory,
     AdvisorySet,
@@ -23,10 +23,10 @@ from dwd.features.vulnerabilities.core.values import (
     Scan,
     ScanOutcome,
     Vulnerability,
-    sanitized,
+    sanitize_text,
     worst_first,
 )
-from dwd.features.vulnerabilities.core.versions import affects, fix_for, parse_comparable_version
+from dwd.features.vulnerabilities.core.versions import affects, find_fixed_version, parse_comparable_version
 
 _PREFERRED = ("CVE-", "GHSA-")
 """The prefixes of names to use as a vulnerability's id, in order of preference."""
@@ -106,8 +106,8 @@ def _match_advisories(components: Iterable[Component], knowledge: AdvisorySet) -
                     aliases=tuple(aliases),
                     component=component,
                     summary=min((entry.summary for entry in hits if entry.summary), key=len, default=""),
-                    rating=worst(entry.rating for entry in related),
-                    fixed_in=fix_for(version, hits),
+                    rating=worst_rating(entry.rating for entry in related),
+                    fixed_in=find_fixed_version(version, hits),
                 )
 
 
@@ -139,7 +139,7 @@ def _is_among(finding: Vulnerability, others: Iterable[Vulnerability]) -> bool:
 
 def _apply_policy(finding: Vulnerability, fail_on: Severity, ignores: Iterable[Ignore]) -> Vulnerability:
     ignored = next(
-        (f"until {ignore.until}: {sanitized(ignore.reason)}" for ignore in ignores if ignore.covers(finding)), ""
+        (f"until {ignore.until}: {sanitize_text(ignore.reason)}" for ignore in ignores if ignore.covers(finding)), ""
     )
     return replace(finding, ignored=ignored, fails=not ignored and finding.meets_severity(fail_on))
 

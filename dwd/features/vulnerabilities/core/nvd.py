@@ -19,7 +19,14 @@ from pydantic import Field
 from dwd.features.vulnerabilities.core.external import ExternalModel, Word
 from dwd.features.vulnerabilities.core.products import Product, product_of
 from dwd.features.vulnerabilities.core.ratings import rating_of
-from dwd.features.vulnerabilities.core.values import CPE, VERSIONS_UNKNOWN, Advisory, Rating, VersionRange, sanitized
+from dwd.features.vulnerabilities.core.values import (
+    CPE,
+    VERSIONS_UNKNOWN,
+    Advisory,
+    Rating,
+    VersionRange,
+    sanitize_text,
+)
 from dwd.features.vulnerabilities.core.versions import parse_comparable_version
 
 _ANY = frozenset({"*", "-"})
@@ -88,10 +95,10 @@ class Cve(ExternalModel):
         spans, versions = [], []
         for match, version in self._find_matches(product):
             if version == "*":
-                bounds = {name: sanitized(getattr(match, name)) for name in ("first", "after", "last", "fixed")}
+                bounds = {name: sanitize_text(getattr(match, name)) for name in ("first", "after", "last", "fixed")}
                 spans.append(VersionRange(**bounds))
             elif version != "-":
-                versions.append(sanitized(version))
+                versions.append(sanitize_text(version))
         summary = self._get_description()
         if not (spans or versions):
             stated = self._find_stated_ranges(product_of(product))
@@ -101,7 +108,7 @@ class Cve(ExternalModel):
         return Advisory(
             id=self.id,
             subject=f"{CPE}/{product}",
-            summary=sanitized(summary),
+            summary=sanitize_text(summary),
             rating=self.rating(),
             spans=tuple(spans),
             versions=tuple(dict.fromkeys(versions)),
@@ -234,7 +241,7 @@ class Affected(ExternalModel):
 def _parse_bound(text: str, *, is_after: bool = False) -> _Bound:
     if (version := parse_comparable_version(text, CPE)) is None:
         raise ValueError("the version cannot be ordered")
-    return _Bound(version=version, is_after=is_after, text=sanitized(text))
+    return _Bound(version=version, is_after=is_after, text=sanitize_text(text))
 
 
 def _find_gaps(ranges: Iterable[_Range]) -> Iterator[tuple[_Bound, _Bound]]:

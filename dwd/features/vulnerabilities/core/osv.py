@@ -14,8 +14,15 @@ from pydantic import AwareDatetime, StringConstraints
 from dwd.base.formats.advisories import Severity
 from dwd.features.vulnerabilities.core.external import ExternalModel, Word
 from dwd.features.vulnerabilities.core.ratings import rating_of
-from dwd.features.vulnerabilities.core.values import PYPI, VERSIONS_UNKNOWN, Advisory, Rating, VersionRange, sanitized
-from dwd.features.vulnerabilities.core.versions import parse_comparable_version, within
+from dwd.features.vulnerabilities.core.values import (
+    PYPI,
+    VERSIONS_UNKNOWN,
+    Advisory,
+    Rating,
+    VersionRange,
+    sanitize_text,
+)
+from dwd.features.vulnerabilities.core.versions import is_in_version_range, parse_comparable_version
 
 _LABELS = {"moderate": Severity.MEDIUM} | {severity.value: severity for severity in Severity}
 _MALICIOUS = "MAL-"
@@ -72,7 +79,7 @@ class OsvRecord(ExternalModel):
         for affected in () if self.withdrawn else self.affected or ():
             if affected.package is None or affected.package.ecosystem != "PyPI":
                 continue
-            subject = f"{PYPI}/{canonicalize_name(sanitized(affected.package.name))}"
+            subject = f"{PYPI}/{canonicalize_name(sanitize_text(affected.package.name))}"
             spans, versions = _parse_affected(affected, subject)
             summary = self.summary or self.details
             if not spans and not affected.versions:
@@ -81,7 +88,7 @@ class OsvRecord(ExternalModel):
                 id=self.id,
                 subject=subject,
                 aliases=self.aliases or (),
-                summary=sanitized(summary),
+                summary=sanitize_text(summary),
                 rating=rating,
                 spans=spans,
                 versions=versions,
@@ -95,7 +102,10 @@ def _parse_affected(affected: _Affected, subject: str) -> tuple[tuple[VersionRan
         if version_range.type == "GIT":
             continue
         events = [
-            (kind, sanitized(text)) for event in version_range.events for kind, text in event.items() if kind in _RANKS
+            (kind, sanitize_text(text))
+            for event in version_range.events
+            for kind, text in event.items()
+            if kind in _RANKS
         ]
         places = {text: place for _, text in events if (place := parse_comparable_version(text, subject))}
         if all(text in places for _, text in events):
@@ -103,7 +113,9 @@ def _parse_affected(affected: _Affected, subject: str) -> tuple[tuple[VersionRan
         elif not affected.versions:
             spans += _build_ranges(events)
     listed = ((text, parse_comparable_version(text, subject)) for text in affected.versions or ())
-    others = (text for text, version in listed if version and not any(within(version, s, subject) for s in spans))
+    others = (
+        text for text, version in listed if version and not any(is_in_version_range(version, s, subject) for s in spans)
+    )
     return tuple(spans), tuple(others)
 
 

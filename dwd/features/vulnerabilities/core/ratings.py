@@ -16,10 +16,10 @@ _VECTOR_CHARS_MAX = 200
 def rating_of(vectors: Iterable[str]) -> Rating | None:
     """Returns the worst rating among the valid vectors. CVSS 2 counts only if no vector has a later version."""
     rated = [rating for vector in vectors if (rating := _parse_vector(vector))]
-    return worst([candidate for candidate in rated if candidate.vector.startswith("CVSS:")] or rated)
+    return worst_rating([candidate for candidate in rated if candidate.vector.startswith("CVSS:")] or rated)
 
 
-def worst(ratings: Iterable[Rating | None]) -> Rating | None:
+def worst_rating(ratings: Iterable[Rating | None]) -> Rating | None:
     return max(
         filter(None, ratings),
         key=lambda rating: (list(Severity).index(rating.severity), rating.score or 0),

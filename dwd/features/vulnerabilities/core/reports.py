@@ -30,7 +30,7 @@ def severity_counts(findings: Iterable[Vulnerability]) -> str:
     return ", ".join(f"{count} {kind}" for kind, count in counts.items())
 
 
-def summary(scan: Scan) -> str:
+def summarize_scan(scan: Scan) -> str:
     findings_text = (
         f"{counted(len(scan.findings), 'finding')} ({severity_counts(scan.findings)})"
         if scan.findings
@@ -42,15 +42,15 @@ def summary(scan: Scan) -> str:
     return f"{findings_text} in {components}"
 
 
-def score(finding: Vulnerability) -> str:
+def format_score(finding: Vulnerability) -> str:
     return f"{finding.rating.score:.1f}" if finding.rating and finding.rating.score is not None else "-"
 
 
-def html(scan: Scan) -> bytes:
+def render_scan_html(scan: Scan) -> bytes:
     findings = [
         (
             " ".join((finding.id, *finding.aliases)),
-            f"{finding.severity} {score(finding)}".removesuffix(" -"),
+            f"{finding.severity} {format_score(finding)}".removesuffix(" -"),
             str(finding.component),
             finding.fixed_in or "-",
             " ".join(filter(None, ("new," * finding.is_new, finding.state, finding.ignored))),
@@ -77,13 +77,13 @@ def html(scan: Scan) -> bytes:
         Section("Components", (28, 14, 22, 36), ("Name", "Version", "License", "Found in"), components),
     )
     text = (
-        f"{format_time(scan.scanned_unix_ms)}: {summary(scan)}. Findings of severity {scan.fail_on} or higher "
+        f"{format_time(scan.scanned_unix_ms)}: {summarize_scan(scan)}. Findings of severity {scan.fail_on} or higher "
         "fail the scan."
     )
     return as_html(Sheet(title="Dependency scan", verdict=scan.verdict, summary=text, sections=sections))
 
 
-def sarif(scan: Scan) -> bytes:
+def render_sarif(scan: Scan) -> bytes:
     """Renders the scan as SARIF. An incomplete scan is marked as failed, so that no consumer closes its alerts.
 
     Ignored findings are left out of the results, because GitHub opens alerts even for suppressed ones.

@@ -188,7 +188,7 @@ def worst_first(one: Vulnerability) -> tuple[bool, int, float, str, str]:
     return bool(one.ignored), -sum(map(one.meets_severity, Severity)), -score, one.component.name, one.id
 
 
-def sanitized(text: str) -> str:
+def sanitize_text(text: str) -> str:
     """Returns untrusted text as one short line without terminal control characters."""
     line = " ".join("".join(char if char.isprintable() else " " for char in text[: 4 * TEXT_CHARS_MAX]).split())
     return line if len(line) <= TEXT_CHARS_MAX else line[: TEXT_CHARS_MAX - 3] + "..."

@@ -32,7 +32,7 @@ def parse_comparable_version(text: str, subject: str) -> Version | None:
         return None
 
 
-def within(version: Version, span: VersionRange, subject: str) -> bool:
+def is_in_version_range(version: Version, span: VersionRange, subject: str) -> bool:
     """Returns whether the version is in the range. An invalid bound is open: a false alarm is better than a miss."""
     tests = ((span.first, operator.ge), (span.after, operator.gt), (span.last, operator.le), (span.fixed, operator.lt))
     return all(
@@ -42,12 +42,12 @@ def within(version: Version, span: VersionRange, subject: str) -> bool:
 
 def affects(advisory: Advisory, version: Version) -> bool:
     subject = advisory.subject
-    return any(within(version, span, subject) for span in advisory.spans) or any(
+    return any(is_in_version_range(version, span, subject) for span in advisory.spans) or any(
         parse_comparable_version(text, subject) == version for text in advisory.versions
     )
 
 
-def fix_for(version: Version, advisories: Iterable[Advisory]) -> str:
+def find_fixed_version(version: Version, advisories: Iterable[Advisory]) -> str:
     """Returns the lowest later fix version that none of the advisories affects, or an empty string if there is none."""
     reported = list(advisories)
     fixes = {

@@ -40,7 +40,7 @@ async def ask(online: Online, components: Sequence[Component]) -> AdvisorySet:
     async def query_osv() -> list[Advisory]:
         advisories = await programs.run_pip_audit(programs.locate_program(online.pip_audit), packages, online.osv_url)
         return await _add_ratings(
-            advisories, {"": partial(_fetch_osv_rating, online.osv_url, retry_policy), "CVE-": nvd.rating}
+            advisories, {"": partial(_fetch_osv_rating, online.osv_url, retry_policy), "CVE-": nvd.fetch_rating}
         )
 
     async def query_index() -> list[Advisory]:

@@ -39,7 +39,7 @@ class Nvd:
             advisories += reported.values()
         return advisories
 
-    async def rating(self, cve: str) -> Rating | None:
+    async def fetch_rating(self, cve: str) -> Rating | None:
         return next(iter([record.rating() async for record in self._fetch_cves({"cveId": cve})]), None)
 
     async def _fetch_advisories(self, product: str, query: dict[str, str]) -> dict[str, Advisory]:

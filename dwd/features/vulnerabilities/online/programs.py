@@ -20,7 +20,7 @@ from dwd.base.errors import Corrupt, Unavailable
 from dwd.base.units import KIB, MIB, first_few
 from dwd.features.vulnerabilities.core.external import ExternalModel, Word, read
 from dwd.features.vulnerabilities.core.reports import YANKED
-from dwd.features.vulnerabilities.core.values import Advisory, Component, VersionRange, sanitized
+from dwd.features.vulnerabilities.core.values import Advisory, Component, VersionRange, sanitize_text
 from dwd.features.vulnerabilities.core.versions import parse_comparable_version
 from dwd.runtime.processes import wait_for_exit
 
@@ -133,7 +133,7 @@ def _build_advisory(reported: _Vulnerability, package: Component) -> Advisory:
         id=reported.id,
         subject=subject,
         aliases=reported.aliases,
-        summary=sanitized(reported.description),
+        summary=sanitize_text(reported.description),
         spans=(span,),
     )
 
@@ -183,4 +183,4 @@ def _extract_cause(stderr: str) -> str:
     """Returns the last line of stderr. For a traceback it returns only the error type, as the text may quote a URL."""
     last = stderr.strip().rpartition("\n")[2]
     kind = last.partition(":")[0]
-    return sanitized(kind.rpartition(".")[2] if kind.endswith("Error") else last)
+    return sanitize_text(kind.rpartition(".")[2] if kind.endswith("Error") else last)

@@ -17,9 +17,9 @@ from dwd.base.formats.audit.records import GENESIS, HASH_BYTES, record_hash
 from dwd.base.formats.audit.roots import ROOT_RECORDS_MAX
 from dwd.base.ids import Stamp, stamp_ms
 from dwd.base.units import HOUR_MS
-from dwd.meta.core.audit.chunks import join_events, split_into_chunks, summary_of
+from dwd.meta.core.audit.chunks import join_events, split_into_chunks, summarize_events
 from dwd.meta.core.audit.commands import AppendActs, CutRoot, SignRoot, TrailCommand, TrimTrail
-from dwd.meta.core.audit.rows import audit_log_row, count_roots, find_root
+from dwd.meta.core.audit.rows import count_roots, find_root, read_audit_log_row
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import INTEGER_MAX, At, Tx
 
@@ -63,7 +63,7 @@ class _Chain:
 
     def __init__(self, tx: Tx) -> None:
         self._tx = tx
-        self.row = row = audit_log_row(tx)
+        self.row = row = read_audit_log_row(tx)
         peaks = (row.peaks[start : start + HASH_BYTES] for start in range(0, len(row.peaks), HASH_BYTES))
         self._tree = Tree(row.last - row.cut, peaks)
         newest = tx.row("SELECT * FROM spans ORDER BY first DESC LIMIT 1")
@@ -83,7 +83,7 @@ class _Chain:
             add_leaf(digest)
         row.last, row.hash, row.stamp = row.last + len(acts), digest, stamp
 
-    def index(self, times: Sequence[int], terms: Sequence[bytes]) -> None:
+    def add_to_index(self, times: Sequence[int], terms: Sequence[bytes]) -> None:
         """Adds the last chunk's times and search terms to the newest span, the unit of the search index."""
         if self._span is not None and self._span.last - self._span.first + 1 >= SPAN_RECORDS:
             self._close_span()
@@ -125,7 +125,7 @@ def _append(tx: Tx, chain: _Chain, command: AppendActs, at: At) -> bool:
     if last_batch is not None and command.number <= last_batch[0]:
         return False
     try:
-        chunks = [(events, *summary_of(events)) for events in split_into_chunks(command.acts)]
+        chunks = [(events, *summarize_events(events)) for events in split_into_chunks(command.acts)]
     except ValueError as error:
         raise InvalidArgument(
             "audit.malformed",
@@ -138,7 +138,7 @@ def _append(tx: Tx, chain: _Chain, command: AppendActs, at: At) -> bool:
         )
     for events, times, terms in chunks:
         chain.add(events, at.stamp, command.node)
-        chain.index(times, terms)
+        chain.add_to_index(times, terms)
     tx.run("INSERT OR REPLACE INTO streams VALUES (?, ?, ?)", (command.stream, command.number, at.index))
     if last_batch is None:
         oldest = "SELECT stream FROM streams ORDER BY used DESC LIMIT -1 OFFSET ?"

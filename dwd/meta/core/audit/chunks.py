@@ -54,11 +54,11 @@ def split_events(joined: bytes) -> list[bytes]:
     return events
 
 
-def term_of(text: bytes) -> bytes:
+def hash_search_term(text: bytes) -> bytes:
     return _LENGTH.pack(crc32(text))
 
 
-def summary_of(acts: Iterable[bytes]) -> tuple[list[int], list[bytes]]:
+def summarize_events(acts: Iterable[bytes]) -> tuple[list[int], list[bytes]]:
     """Returns the events' times, and their hashed search terms in a fixed order.
 
     Raises ValueError for a malformed event.
@@ -74,7 +74,7 @@ def summary_of(acts: Iterable[bytes]) -> tuple[list[int], list[bytes]]:
         times.append(at_ms)
         for field in INDEXED:
             texts[event[ends[field] : ends[field + 1]]] = None
-    return times, [term_of(text) for text in texts if text]
+    return times, [hash_search_term(text) for text in texts if text]
 
 
 def unpack_records(packed: bytes) -> tuple[Record, ...]:

@@ -15,9 +15,9 @@ from dwd.base.formats.audit.events import TEXT_FIELDS, split_event
 from dwd.base.formats.audit.records import record_hash
 from dwd.base.ids import Stamp
 from dwd.base.units import MIB
-from dwd.meta.core.audit.chunks import INDEXED, PACKED_HEAD, split_events, term_of
+from dwd.meta.core.audit.chunks import INDEXED, PACKED_HEAD, hash_search_term, split_events
 from dwd.meta.core.audit.commands import GetTrailHead, ListRoots, RootsAnswer, Selection, SelectRecords, TrailHead
-from dwd.meta.core.audit.rows import AuditLogRow, audit_log_row, count_roots, find_root, roots_between, voters_of
+from dwd.meta.core.audit.rows import AuditLogRow, count_roots, find_root, read_audit_log_row, read_voters, roots_between
 from dwd.meta.core.query import Query
 from dwd.meta.core.tx import INTEGER_MAX, Reader, Row
 
@@ -56,7 +56,7 @@ def answer(reader: Reader, query: Query[Any]) -> Any:
 
 
 def _head(reader: Reader) -> TrailHead:
-    row = audit_log_row(reader)
+    row = read_audit_log_row(reader)
     newest = reader.row("SELECT * FROM chunks ORDER BY first DESC LIMIT 1")
     if (row.first - 1 if newest is None else newest[0] + len(_verify_chunk(reader, row, newest)[0]) - 1) != row.last:
         raise _build_chain_error(row.last)
@@ -64,7 +64,7 @@ def _head(reader: Reader) -> TrailHead:
     signed = find_root(reader, row.signed)
     return TrailHead(
         index=index,
-        holders=voters_of(reader),
+        holders=read_voters(reader),
         first=row.first,
         last=row.last,
         hash=row.hash,
@@ -88,7 +88,7 @@ def _list_roots(reader: Reader, query: ListRoots) -> RootsAnswer:
 
 class _Selector:
     def __init__(self, reader: Reader, query: SelectRecords) -> None:
-        self._reader, self._query, self._trail = reader, query, audit_log_row(reader)
+        self._reader, self._query, self._trail = reader, query, read_audit_log_row(reader)
         self._step = -1 if query.newest_first else 1
         self._low, self._high = query.first, query.last
         if query.newest_first:
@@ -136,7 +136,7 @@ class _Selector:
         start = self._reader.row("SELECT max(first) FROM spans WHERE first <= ?", (self._low,))
         if start is None or start[0] is None:
             raise _build_chain_error(self._low)
-        terms = [term_of(text.encode()) for field, text in self._wanted if field in INDEXED]
+        terms = [hash_search_term(text.encode()) for field, text in self._wanted if field in INDEXED]
         order = "DESC" if self._query.newest_first else "ASC"
         statement = _SPANS.format(terms="AND instr(terms, ?) " * len(terms), order=order)
         bounds = (start[0], self._high, self._query.since_ms, self._until_ms)

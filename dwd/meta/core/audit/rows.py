@@ -39,19 +39,19 @@ def audit_log_size(reader: Reader) -> AuditLogSize:
     """Returns the size of this replica. Replicas differ in size, so no command may depend on it."""
     (pages,), (free,) = reader.row("PRAGMA page_count") or (0,), reader.row("PRAGMA freelist_count") or (0,)
     (page_bytes,) = reader.row("PRAGMA page_size") or (0,)
-    return AuditLogSize(used=(pages - free) * page_bytes, reusable=free * page_bytes, voters=voters_of(reader))
+    return AuditLogSize(used=(pages - free) * page_bytes, reusable=free * page_bytes, voters=read_voters(reader))
 
 
-def voters_of(reader: Reader) -> tuple[NodeId, ...]:
+def read_voters(reader: Reader) -> tuple[NodeId, ...]:
     (members,) = reader.row("SELECT configuration FROM position") or (b"",)
     return tuple(member.node for member in decode_configuration(members).members if member.role is MemberRole.VOTER)
 
 
-def audit_log_row(reader: Reader) -> AuditLogRow:
+def read_audit_log_row(reader: Reader) -> AuditLogRow:
     return AuditLogRow(*(reader.row("SELECT first, last, hash, stamp, cut, peaks, signed FROM trail") or ()))
 
 
-def cluster_of(reader: Reader) -> ClusterId:
+def read_cluster_id(reader: Reader) -> ClusterId:
     return ClusterId((reader.row("SELECT cluster FROM position") or ("",))[0])
 
 
@@ -60,7 +60,7 @@ def count_roots(reader: Reader) -> int:
 
 
 def roots_between(reader: Reader, first: int, last: int) -> tuple[Root, ...]:
-    cluster = cluster_of(reader)
+    cluster = read_cluster_id(reader)
     rows = reader.rows("SELECT * FROM roots WHERE number BETWEEN ? AND ? ORDER BY number", (first, last))
     return tuple(
         Root(

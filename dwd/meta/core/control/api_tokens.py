@@ -128,7 +128,7 @@ def end_sign_on(control: Control, provider: str) -> None:
     control.touched |= {Part.API_TOKENS, Part.RECORDS}
 
 
-def api_token(reader: Reader, token: str) -> ApiTokenAnswer:
+def find_api_token(reader: Reader, token: str) -> ApiTokenAnswer:
     """Looks up a token. The answer holds None if it does not exist, or the group has no token table yet."""
     if not is_supported(reader):
         return ApiTokenAnswer(token=None)
@@ -136,7 +136,7 @@ def api_token(reader: Reader, token: str) -> ApiTokenAnswer:
     return ApiTokenAnswer(token=None if row is None else _decode_token(row))
 
 
-def api_tokens(reader: Reader, query: ListApiTokens) -> ApiTokensAnswer:
+def list_api_tokens(reader: Reader, query: ListApiTokens) -> ApiTokensAnswer:
     """Returns a page of tokens, ordered by ID."""
     if not is_supported(reader):
         return ApiTokensAnswer(tokens=(), more=False)

@@ -80,7 +80,7 @@ def apply(control: Control, command: commands.ControlCommand, at: At, fence: Fen
     if control.tx.changes() != changes_before:
         _ = table.write(control, events, at, fence)
     for applied in (*implied, command):
-        local_changes.track(control, applied, at)
+        local_changes.record_local_change(control, applied, at)
     for protection in protected:
         protections.finish_change(control, protection, at)
     return receipt
@@ -131,7 +131,7 @@ def _dispatch(  # noqa: C901, PLR0911, PLR0912 - a table
         case commands.SetSetting():
             return cluster.set_setting(control, command, at)
         case AddTallies():
-            return tallies.add_tallies(control.tx, command, at)
+            return tallies.add_slo_counts(control.tx, command, at)
         case SetRecord():
             return records.set_record(control, command, at)
         case SetRecords():

@@ -32,7 +32,7 @@ def add_table(tx: Tx) -> None:
         )
 
 
-def rows(reader: Reader) -> tuple[AuthorityRow, ...]:
+def list_authorities(reader: Reader) -> tuple[AuthorityRow, ...]:
     """Returns the non-signing CAs, oldest first, or nothing if the group does not have the table yet."""
     if not has_table(reader, "authorities"):
         return ()
@@ -46,7 +46,7 @@ def rows(reader: Reader) -> tuple[AuthorityRow, ...]:
 
 
 def find_staged(reader: Reader) -> AuthorityRow | None:
-    return next((row for row in rows(reader) if row.state is AuthorityState.NEW), None)
+    return next((row for row in list_authorities(reader) if row.state is AuthorityState.NEW), None)
 
 
 def apply(control: Control, command: AuthorityCommand, at: At) -> Receipt:
@@ -66,7 +66,7 @@ def _stage_authority(control: Control, command: StageAuthority, at: At) -> Recei
     if _NAME.fullmatch(command.name) is None:
         raise InvalidArgument("meta.authority_name", "an authority's name has 16 hex digits")
     check_blob(command.certificate, command.sealed_key)
-    existing = rows(control.tx)
+    existing = list_authorities(control.tx)
     if any(row.name == command.name for row in existing):
         return Receipt(index=at.index, stamp=at.stamp, existed=True)
     if find_staged(control.tx) is not None:
@@ -79,9 +79,9 @@ def _stage_authority(control: Control, command: StageAuthority, at: At) -> Recei
 
 
 def _switch_signer(control: Control, command: SwitchAuthority, at: At) -> Receipt:
-    new = next((row for row in rows(control.tx) if row.name == command.name), None)
+    new = next((row for row in list_authorities(control.tx) if row.name == command.name), None)
     present = control.tx.row("SELECT authority_certificate FROM cluster")
-    if new is None and any(row.name == command.old for row in rows(control.tx)):
+    if new is None and any(row.name == command.old for row in list_authorities(control.tx)):
         return Receipt(index=at.index, stamp=at.stamp, existed=True)
     if new is None or present is None or new.state is not AuthorityState.NEW:
         raise NotFound("meta.no_such_authority", f"no new authority {command.name[:16]} is there")
@@ -95,7 +95,7 @@ def _switch_signer(control: Control, command: SwitchAuthority, at: At) -> Receip
 
 
 def _drop_authority(control: Control, command: DropAuthority, at: At) -> Receipt:
-    if all(row.name != command.name for row in rows(control.tx)):
+    if all(row.name != command.name for row in list_authorities(control.tx)):
         return Receipt(index=at.index, stamp=at.stamp, existed=True)
     _require_members(control, command.nodes)
     control.tx.run("DELETE FROM authorities WHERE name = ?", (command.name,))

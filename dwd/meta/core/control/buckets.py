@@ -151,7 +151,7 @@ def finish_delete_bucket(control: Control, command: FinishDeleteBucket, at: At) 
         return Receipt(index=at.index, stamp=at.stamp)
     _require_deleting(control, command.name, command.epoch)
     control.tx.run("DELETE FROM buckets WHERE name = ?", (command.name,))
-    documents.forget(control, command.name)
+    documents.delete_bucket_documents(control, command.name)
     settings.delete_overrides(control, Scope(bucket=command.name))
     quotas.delete_quota(control, Holder.BUCKET, command.name)
     control.touched |= {Part.BUCKETS, Part.QUOTAS}

@@ -115,7 +115,7 @@ def _read_document(control: Control, bucket: str, kind: str) -> bytes:
     return b"" if row is None else bytes(row[0])
 
 
-def forget(control: Control, bucket: str) -> None:
+def delete_bucket_documents(control: Control, bucket: str) -> None:
     """Deletes the documents of a deleted bucket."""
     if is_supported(control.tx):
         control.tx.run("DELETE FROM bucket_documents WHERE bucket = ?", (bucket,))

@@ -22,7 +22,7 @@ from dwd.meta.core.control.commands import (
     RotateKeyring,
     SetNamedKeyState,
 )
-from dwd.meta.core.control.keyring_version import present_version, require_current_key
+from dwd.meta.core.control.keyring_version import read_keyring_version, require_current_key
 from dwd.meta.core.control.queries import BoxesAnswer, ListBoxes
 from dwd.meta.core.control.records import table as records
 from dwd.meta.core.control.rows import BoxKind, NamedKeyRow, SealedBox, SealedRing, Standing
@@ -96,7 +96,7 @@ def set_named_key_state(control: Control, command: SetNamedKeyState, at: At) -> 
 
 
 def rotate_keyring(control: Control, command: RotateKeyring, at: At) -> Receipt:
-    if command.version != present_version(control.tx) + 1:
+    if command.version != read_keyring_version(control.tx) + 1:
         raise Conflict("meta.keyring_changed", "the keyring was rotated meanwhile")
     if authorities.find_staged(control.tx) is not None:
         raise Conflict(
@@ -125,7 +125,7 @@ def rewrap_boxes(control: Control, command: RewrapBoxes, at: At) -> Receipt:
 
 
 def retire_keys(control: Control, command: RetireKeys, at: At) -> Receipt:
-    if command.version != present_version(control.tx):
+    if command.version != read_keyring_version(control.tx):
         raise Conflict("meta.keyring_changed", "the keyring was rotated meanwhile")
     for kind in BoxKind:
         older = next((b for b in _scan_secrets(control.tx, kind, "") if _is_older(b.box, command.version)), None)

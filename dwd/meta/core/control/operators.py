@@ -70,7 +70,7 @@ def parse_founder(value: str) -> tuple[bytes, int]:
         return b"", 0
 
 
-def founder_setting(key: bytes, expires_unix_ms: int) -> str:
+def format_founder_setting(key: bytes, expires_unix_ms: int) -> str:
     """Formats the value of FOUNDER_SETTING."""
     return f"{key.hex()} {expires_unix_ms}"
 
@@ -164,7 +164,7 @@ def revoke_operator(control: Control, command: RevokeOperator, at: At) -> Receip
     return Receipt(index=at.index, stamp=at.stamp, existed=not _is_enabled(old))
 
 
-def operators(reader: Reader) -> OperatorsAnswer:
+def list_operators(reader: Reader) -> OperatorsAnswer:
     """Returns all operators, sorted by name. Before VERSION, the answer is empty and `known` is False."""
     if not is_supported(reader):
         return OperatorsAnswer(operators=(), known=False)

@@ -41,7 +41,7 @@ def set_quota(control: Control, command: SetQuota, at: At) -> Receipt:
     if holder_row is None:
         code = "objects.no_such_bucket" if command.holder is Holder.BUCKET else "meta.no_such_user"
         raise NotFound(code, f"there is no {command.holder.name.lower()} {command.name}")
-    before = (federal_quota if command.all_regions else quota)(control.tx, command.holder, command.name)
+    before = (read_federation_quota if command.all_regions else read_quota)(control.tx, command.holder, command.name)
     if command.replaces not in {None, before}:
         raise Conflict("meta.quota_changed", "the quota was changed meanwhile")
     if command.all_regions:
@@ -55,7 +55,7 @@ def set_quota(control: Control, command: SetQuota, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp, existed=before != NO_QUOTA)
 
 
-def quota(reader: Reader, holder: Holder, name: str) -> Quota:
+def read_quota(reader: Reader, holder: Holder, name: str) -> Quota:
     """Returns the holder's quota in this region, or NO_QUOTA."""
     if not is_supported(reader):
         return NO_QUOTA
@@ -69,7 +69,7 @@ def delete_quota(control: Control, holder: Holder, name: str) -> None:
         control.tx.run("DELETE FROM quotas WHERE holder = ? AND name = ?", (holder, name))
 
 
-def federal_quota(reader: Reader, holder: Holder, name: str) -> Quota:
+def read_federation_quota(reader: Reader, holder: Holder, name: str) -> Quota:
     """Returns the quota over all regions, or NO_QUOTA. The later of two concurrent changes wins."""
     values = _find_account(reader, holder, name).notes.values(accounts.QUOTA) if accounts.is_replicated(reader) else ()
     if not values:

@@ -82,17 +82,17 @@ def answer(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR09
         case queries.ListAccessKeys():
             return access_keys(reader, query.user)
         case queries.ListOperators():
-            return operators.operators(reader)
+            return operators.list_operators(reader)
         case queries.GetApiToken():
-            return api_tokens.api_token(reader, query.token)
+            return api_tokens.find_api_token(reader, query.token)
         case queries.ListApiTokens():
-            return api_tokens.api_tokens(reader, query)
+            return api_tokens.list_api_tokens(reader, query)
         case queries.ListRemotes():
             return remotes.remotes(reader)
         case SumTallies() | ListTallies():
             return table.answer(reader, query)
         case ListRecords():
-            return records.page(reader, query)
+            return records.list_records(reader, query)
         case ListEvents() | GetEvent():
             return events.answer(reader, query)
         case queries.GetJoinToken():
@@ -130,7 +130,7 @@ def topology(reader: Reader) -> queries.Topology:
             for node, name, removed in reader.rows("SELECT node, name, removed FROM removed_nodes ORDER BY node")
         ),
         staged_layout=_read_staged_layout(reader),
-        authority_rows=authorities.rows(reader),
+        authority_rows=authorities.list_authorities(reader),
     )
 
 
@@ -235,7 +235,7 @@ def bucket(reader: Reader, name: str) -> BucketRow | None:
     return None if row is None else _decode_bucket(row)
 
 
-def deleting_buckets(reader: Reader) -> tuple[BucketRow, ...]:
+def list_deleting_buckets(reader: Reader) -> tuple[BucketRow, ...]:
     """Returns the buckets that are being deleted. There are few, however many buckets exist."""
     rows = reader.rows(
         _bucket_select_sql(reader) + " WHERE state = ? ORDER BY name",
@@ -296,10 +296,10 @@ def access_keys(reader: Reader, name: str) -> queries.AccessKeysAnswer:
     return queries.AccessKeysAnswer(keys=tuple(_decode_key(row) for row in rows))
 
 
-def key_with_limits(reader: Reader, name: str) -> tuple[queries.AccessKeyAnswer, Attributes, Attributes]:
+def read_key_with_attributes(reader: Reader, name: str) -> tuple[queries.AccessKeyAnswer, Attributes, Attributes]:
     key_and_user = access_key(reader, name)
-    user_attributes = iam.attributes(reader, Entity.USER, key_and_user.key.user) if key_and_user.key else {}
-    return key_and_user, iam.attributes(reader, Entity.KEY, name), user_attributes
+    user_attributes = iam.read_attributes(reader, Entity.USER, key_and_user.key.user) if key_and_user.key else {}
+    return key_and_user, iam.read_attributes(reader, Entity.KEY, name), user_attributes
 
 
 def oldest_access_key(reader: Reader) -> AccessKeyRow | None:

@@ -125,7 +125,7 @@ def _publish(control: Control, resharding: Resharding) -> None:
     tx.run("DELETE FROM shard_ranges WHERE start >= ? AND start < ?", (resharding.start, resharding.end))
     tx.run_many("INSERT INTO shard_ranges VALUES (?, ?)", [(child.start, child.group) for child in resharding.children])
     tx.run("UPDATE shard_map SET epoch = epoch + 1")
-    for name_of in (pins.setting_of, pins.voters_setting):
+    for name_of in (pins.pin_setting_name, pins.voters_setting):
         inherited = [(name_of(child.group), name_of(resharding.parents[0])) for child in resharding.children]
         tx.run_many("INSERT OR REPLACE INTO settings SELECT ?, value, changed FROM settings WHERE name = ?", inherited)
         tx.run_many("DELETE FROM settings WHERE name = ?", [(name_of(parent),) for parent in resharding.parents])

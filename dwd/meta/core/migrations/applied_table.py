@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import astuple
 
 from dwd.base.migrations import Scope
-from dwd.base.sql_text import identifier
+from dwd.base.sql_text import quote_identifier
 from dwd.meta.core.migrations.commands import VERSION, CountRows, GetLedger, Ledger, LedgerRow, MigrationStage, RowCount
 from dwd.meta.core.tx import Reader, Row, Tx, has_table, has_version
 
@@ -32,12 +32,12 @@ UPDATE main.migrations AS ours SET (walked, backward, stage, cursor) = (
 """
 
 
-def scope_of(reader: Reader) -> Scope:
+def detect_group_kind(reader: Reader) -> Scope:
     """Returns what kind of group the database belongs to."""
     return Scope.SHARD if has_table(reader, "objects") else Scope.AUDIT if has_table(reader, "trail") else Scope.CONTROL
 
 
-def rows(reader: Reader) -> tuple[LedgerRow, ...]:
+def list_applied(reader: Reader) -> tuple[LedgerRow, ...]:
     if not has_version(reader, VERSION):
         return ()
     return tuple(map(_decode_row, reader.rows("SELECT * FROM migrations ORDER BY number")))
@@ -45,11 +45,11 @@ def rows(reader: Reader) -> tuple[LedgerRow, ...]:
 
 def read(reader: Reader) -> Ledger:
     ((version, index),) = reader.rows("SELECT version, log_index FROM position")
-    return Ledger(version=version, index=index, rows=rows(reader))
+    return Ledger(version=version, index=index, rows=list_applied(reader))
 
 
 def has_rows(reader: Reader, table: str) -> bool:
-    return reader.row(f"SELECT 1 FROM {identifier(table)}") is not None
+    return reader.row(f"SELECT 1 FROM {quote_identifier(table)}") is not None
 
 
 def store_row(tx: Tx, row: LedgerRow) -> None:
@@ -69,7 +69,9 @@ def answer(reader: Reader, query: GetLedger | CountRows) -> Ledger | RowCount:
     if isinstance(query, GetLedger):
         return read(reader)
     present = [table for table in query.tables if has_table(reader, table)]
-    return RowCount(rows=sum(next(reader.rows(f"SELECT count(*) FROM {identifier(table)}"))[0] for table in present))
+    return RowCount(
+        rows=sum(next(reader.rows(f"SELECT count(*) FROM {quote_identifier(table)}"))[0] for table in present)
+    )
 
 
 def _decode_row(row: Row) -> LedgerRow:

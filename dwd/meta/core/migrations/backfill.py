@@ -16,7 +16,7 @@ from dwd.base.errors import Conflict, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
 from dwd.base.ids import stamp_ms
 from dwd.base.migrations import Scope
-from dwd.base.sql_text import identifier, placeholders
+from dwd.base.sql_text import placeholders, quote_identifier
 from dwd.meta.core.migrations import applied_table, commands
 from dwd.meta.core.migrations.commands import LedgerRow, MigrateRows, MigrationStage
 from dwd.meta.core.migrations.migration import ROWS, Migration, Walk
@@ -92,7 +92,7 @@ def _validate_command(
 ) -> tuple[Migration, Walk, LedgerRow]:
     if not 0 < command.limit <= commands.BATCH_ROWS_MAX:
         raise InvalidArgument("meta.limit", f"a limit of 1 to {commands.BATCH_ROWS_MAX} rows")
-    rows = applied_table.rows(tx)
+    rows = applied_table.list_applied(tx)
     row = next((applied for applied in rows if applied.number == command.number), None)
     migration = next((known for known in migrations if known.number == command.number), None)
     if row is None or migration is None or (walk := migration.get_backfill(backward=command.backward)) is None:
@@ -100,7 +100,7 @@ def _validate_command(
     waiting = list_pending_backfills(migrations, rows, backward=command.backward)
     if migration in waiting[1:]:
         raise make_unfinished_error(waiting[0])
-    if applied_table.scope_of(tx) is Scope.SHARD:
+    if applied_table.detect_group_kind(tx) is Scope.SHARD:
         bounds.require_trimmed(tx)  # a backfill could make rows for the sibling's keys behind the trim
     return migration, walk, row
 
@@ -109,7 +109,7 @@ def _find_batch(tx: Tx, walk: Walk, cursor: str, limit: int) -> _Batch:
     """Finds the next batch. It reads only the first and last keys, as SQLite skips rows faster than it returns them."""
     after, columns, marks = _decode_cursor(cursor), _join_key_columns(walk), placeholders(len(walk.key))
     behind = f"({columns}) > ({marks})" if after else "TRUE"
-    rest = f"FROM {identifier(walk.table)} WHERE {behind}"
+    rest = f"FROM {quote_identifier(walk.table)} WHERE {behind}"
     at_offset = f"SELECT {columns} {rest} ORDER BY {columns} LIMIT 1 OFFSET ?"
     # nosemgrep: sql-from-values - declared as a literal
     first, end = (tx.row(at_offset, (*after, offset)) or () for offset in (0, limit - 1))
@@ -131,7 +131,9 @@ def _migrate_batch(tx: Tx, walk: Walk, batch: _Batch) -> None:
 
 def _verify_batch(tx: Tx, migration: Migration, walk: Walk, batch: _Batch) -> None:
     columns = _join_key_columns(walk)
-    statement = f"SELECT {columns} FROM {identifier(walk.table)} WHERE {batch.condition} ORDER BY {columns} LIMIT 1"
+    statement = (
+        f"SELECT {columns} FROM {quote_identifier(walk.table)} WHERE {batch.condition} ORDER BY {columns} LIMIT 1"
+    )
     # nosemgrep: sql-from-values - declared as a literal
     if wrong := tx.row(statement, batch.bindings):
         message = f"{migration.description} has left the row {_format_key(wrong)} of {walk.table} in the wrong form"
@@ -139,7 +141,7 @@ def _verify_batch(tx: Tx, migration: Migration, walk: Walk, batch: _Batch) -> No
 
 
 def _join_key_columns(walk: Walk) -> LiteralString:
-    return ", ".join(f"{identifier(walk.table)}.{identifier(column)}" for column in walk.key)
+    return ", ".join(f"{quote_identifier(walk.table)}.{quote_identifier(column)}" for column in walk.key)
 
 
 def _encode_cursor(key: Row) -> str:

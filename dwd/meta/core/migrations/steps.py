@@ -10,7 +10,7 @@ from contextlib import contextmanager
 
 from dwd.base.errors import Conflict, DwError
 from dwd.base.ids import stamp_ms
-from dwd.base.migrations import checksum_changed
+from dwd.base.migrations import checksum_changed_error
 from dwd.meta.core.migrations import applied_table, backfill, commands
 from dwd.meta.core.migrations.backfill import list_pending_backfills
 from dwd.meta.core.migrations.commands import (
@@ -35,7 +35,7 @@ def upgrade_schema(tx: Tx, migrations: Sequence[Migration], version: int, *, by:
 
     Raises Conflict UNFINISHED, FAILED or UNVERIFIED.
     """
-    if waiting := backfill.list_pending_backfills(migrations, applied_table.rows(tx), backward=False):
+    if waiting := backfill.list_pending_backfills(migrations, applied_table.list_applied(tx), backward=False):
         raise backfill.make_unfinished_error(waiting[0])
     follows_backfill = False  # which may yet fill a table that is empty now
     with tx.tentatively():
@@ -62,7 +62,7 @@ def downgrade_schema(tx: Tx, migrations: Sequence[Migration], version: int) -> N
     applied = _select_migrations(tx, migrations, version)
     if irreversible := next((step for step in applied if step.irreversible), None):
         raise Conflict(commands.IRREVERSIBLE, f"{irreversible.description} cannot be taken back")
-    if waiting := backfill.list_pending_backfills(applied, applied_table.rows(tx), backward=True):
+    if waiting := backfill.list_pending_backfills(applied, applied_table.list_applied(tx), backward=True):
         raise backfill.make_unfinished_error(waiting[0])
     with tx.tentatively():
         for migration in reversed(applied):
@@ -75,11 +75,11 @@ def require_unchanged(migrations: Sequence[Migration], rows: Sequence[LedgerRow]
     known = {migration.number: migration.description.checksum for migration in migrations}
     for row in rows:
         if known.get(row.number) != row.checksum:
-            raise checksum_changed(f"migration {row.number} ({row.name})", where)
+            raise checksum_changed_error(f"migration {row.number} ({row.name})", where)
 
 
 def _select_migrations(reader: Reader, migrations: Sequence[Migration], version: int) -> list[Migration]:
-    scope = applied_table.scope_of(reader)
+    scope = applied_table.detect_group_kind(reader)
     return [migration for migration in migrations if migration.version == version and scope in migration.scopes]
 
 

@@ -113,13 +113,13 @@ def answer(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR09
         case ScanObjects():
             return read_scanning.scan(reader, query)
         case commands.AgedVersions():
-            return read_aging.aged_versions(reader, query)
+            return read_aging.scan_aged_versions(reader, query)
         case commands.DueBlocks():
-            return read_blocks.due_blocks(reader, query)
+            return read_blocks.list_pending_transitions(reader, query)
         case commands.DueRestores() | commands.GetSchemeUse():
             return archive.answer(reader, query)
         case commands.GetCursor():
-            return cursors.cursor(reader, query)
+            return cursors.read_cursor(reader, query)
         case queries.FindCompleted():
             return completed_uploads.find(reader, query)
         case queries.GetUpload():
@@ -140,15 +140,15 @@ def _run_worker_query(reader: Reader, query: Query[object]) -> object:  # noqa: 
     """Answers the queries of repair, garbage collection, status and replication."""
     match query:
         case queries.GetUsage():
-            return read_blocks.usage(reader, query)
+            return read_blocks.read_bucket_usage(reader, query)
         case queries.GetHoldings():
             return holdings.read_block_counts(reader, query)
         case queries.GetCounts():
-            return read_blocks.counts(reader)
+            return read_blocks.read_shard_counts(reader)
         case queries.GcPage():
-            return read_blocks.gc_page(reader, query)
+            return read_blocks.list_garbage(reader, query)
         case queries.RepairPage():
-            return read_blocks.repair_page(reader, query)
+            return read_blocks.list_blocks_to_repair(reader, query)
         case queries.BlockPage():
             return read_blocks.block_page(reader, query)
         case queries.BucketBlocks():
@@ -158,7 +158,7 @@ def _run_worker_query(reader: Reader, query: Query[object]) -> object:  # noqa: 
         case queries.CountPlaced():
             return read_blocks.count_placed(reader, query)
         case queries.ChangesPage():
-            return read_changes.changes(reader, query)
+            return read_changes.read_change_feed(reader, query)
         case FindBundle() | NextDueBundle():
             return read_bundles.answer(reader, query)
         case FindNames():
@@ -166,7 +166,7 @@ def _run_worker_query(reader: Reader, query: Query[object]) -> object:  # noqa: 
         case InspectVersions():
             return read_placing.inspect(reader, query)
         case queries.GetFences():
-            return fences.fences(reader)
+            return fences.list_fences(reader)
         case _ if isinstance(query, OutboxQuery):
             return read_outbox.answer(reader, query)
         case _ if isinstance(query, ReshardingQuery):

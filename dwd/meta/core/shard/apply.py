@@ -72,7 +72,7 @@ _BlockCommand = (
 def apply(shard: Shard, command: commands.ShardCommand, at: At) -> Receipt:  # noqa: C901, PLR0911, PLR0912 - a table
     """Applies a command to the shard. Any DwError is raised before the first write."""
     if shard.strong_buckets() or getattr(command, "era", None):
-        command = strong.admit(shard, command)
+        command = strong.check_strong_write(shard, command)
     if isinstance(command, VersionCommand):
         return version_changes.apply(shard, command, at)
     if isinstance(command, SharedCommand):
@@ -83,7 +83,7 @@ def apply(shard: Shard, command: commands.ShardCommand, at: At) -> Receipt:  # n
         case commands.PutObject():
             return put.put_object(shard, command, at)
         case commands.DeleteSeen():
-            return put.delete_seen(shard, command, at)
+            return put.delete_if_unchanged(shard, command, at)
         case commands.DeleteObject():
             return put.delete_object(shard, command, at)
         case commands.PutPart():
@@ -91,7 +91,7 @@ def apply(shard: Shard, command: commands.ShardCommand, at: At) -> Receipt:  # n
         case commands.StageBlocks():
             return lists.stage_blocks(shard, command, at)
         case commands.Drain():
-            return drain.drain(shard, command, at)
+            return drain.process_cleanup_queue(shard, command, at)
         case commands.CopyInsideShard():
             return put.copy_inside_shard(shard, command, at)
         case SharePart():

@@ -35,7 +35,9 @@ def restore_version(shard: Shard, command: RestoreVersion, at: At) -> Receipt:
     shard.check_key_writable(command.bucket, key, command.bucket_epoch)
     is_restoring = bool(command.until_unix_ms)
     (until,) = shard.tx.row(f"SELECT until FROM restores WHERE {_ROW}", row) or (0,)
-    if not moves.move(shard, command.bucket, target, command.storage_class, at, shared=is_restoring, again=until < 0):
+    if not moves.change_storage_class(
+        shard, command.bucket, target, command.storage_class, at, shared=is_restoring, again=until < 0
+    ):
         return Receipt(index=at.index, stamp=at.stamp)
     if command.until_unix_ms:
         shard.tx.run("INSERT OR REPLACE INTO restores VALUES (?, ?, ?, ?)", (*row, command.until_unix_ms))

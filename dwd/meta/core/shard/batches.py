@@ -11,7 +11,7 @@ from dwd.meta.core.shard.commands import BATCH_MAX, INLINE_BLOCKS_MAX
 V = TypeVar("V")
 
 
-def batches(versions: Iterable[V], size_of: Callable[[V], int]) -> Iterator[list[V]]:
+def split_into_batches(versions: Iterable[V], size_of: Callable[[V], int]) -> Iterator[list[V]]:
     """Splits versions into batches, each with few enough blocks for one command to release.
 
     The cost counted for a large object is capped, because later commands free its long block list.

@@ -45,7 +45,7 @@ _FIND = f"SELECT {OWNED_COLUMNS} FROM blocks WHERE place = ? AND block = ?"
 _INSERT = "INSERT INTO blocks VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"
 
 
-def stored_block(row: Row) -> StoredBlock:
+def decode_stored_block(row: Row) -> StoredBlock:
     """Decodes a row of OWNED_COLUMNS."""
     stored = decode_unowned_block(row)
     return stored if row[WANTED] is None else replace(stored, wanted=row[WANTED])
@@ -80,7 +80,7 @@ def find_block(reader: Reader, block: BlockId) -> Row | None:
     return reader.row(_FIND, (placement_of(block), block))
 
 
-def find_named(reader: Reader, name: BlockId) -> Row | None:
+def find_by_original_id(reader: Reader, name: BlockId) -> Row | None:
     """Returns the OWNED_COLUMNS of the block that objects reference as `name`, even if it was re-encoded."""
     row = find_block(reader, name)
     if row is None:
@@ -154,13 +154,13 @@ def add_for_member(shard: Shard, stored: StoredBlock, left: members.MemberRow) -
     _add_to_counters(shard, stored, left.bucket)
 
 
-def name_of(shard: Shard, block: BlockId) -> BlockId:
+def read_original_id(shard: Shard, block: BlockId) -> BlockId:
     """Returns the block's original ID, by which extents reference it."""
     return BlockId(_require_block(shard, block)[NAME] or block)
 
 
 def _require_block(shard: Shard, name: BlockId) -> Row:
-    row = find_named(shard.tx, name)
+    row = find_by_original_id(shard.tx, name)
     if row is None:
         raise InvariantViolation("an object references a missing block", block=name.hex())
     return row
@@ -193,7 +193,7 @@ def delete_block_row(shard: Shard, row: Row) -> None:
     shard.add_layout_refs(LayoutEpoch(row[4]), -1)
     if shard.supports_classes():
         classes.delete_class(shard.tx, BlockId(row[0]))
-    stored = stored_block(row)
+    stored = decode_stored_block(row)
     shard.hold(stored, str(row[BUCKET]), -1)
     if stored.lacks_target_redundancy:
         shard.add_to_counter("degraded", -1)
@@ -244,10 +244,10 @@ def replace_block(shard: Shard, command: ReplaceBlock, at: At) -> Receipt:
     row = _find_owned_block(shard, old.block)
     if row is None:
         new_row = find_block(shard.tx, new.block)
-        if new_row is not None and stored_block(new_row) == new:
+        if new_row is not None and decode_stored_block(new_row) == new:
             return Receipt(index=at.index, stamp=at.stamp, existed=True)
         raise NotFound("meta.no_such_block", f"block {old.block.hex()} is not there any more")
-    if stored_block(row) != old:
+    if decode_stored_block(row) != old:
         raise Conflict("meta.block_changed", f"block {old.block.hex()} changed meanwhile")
     check_new(shard, (new,), at)
     name = bytes(old.block) if row[NAME] is None else row[NAME]
@@ -269,7 +269,7 @@ def update_block(shard: Shard, command: UpdateBlock, at: At) -> Receipt:
     row = _find_owned_block(shard, old.block)
     if row is None:
         raise NotFound("meta.no_such_block", f"block {old.block.hex()} is not there any more")
-    present = stored_block(row)
+    present = decode_stored_block(row)
     if present != new:
         if present != old:
             raise Conflict("meta.block_changed", f"block {old.block.hex()} changed meanwhile")
@@ -321,7 +321,7 @@ def advance_blocks(shard: Shard, command: AdvanceBlocks, at: At) -> Receipt:
     advanced = 0
     for old in command.blocks:
         row = _find_owned_block(shard, old.block)
-        if row is None or stored_block(row) != old or old.needs_repair:
+        if row is None or decode_stored_block(row) != old or old.needs_repair:
             continue
         shard.tx.run(
             "UPDATE blocks SET layout_epoch = ? WHERE place = ? AND block = ?",

@@ -56,7 +56,7 @@ def set_cursor(shard: Shard, command: SetCursor, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp, existed=old is not None)
 
 
-def cursor(reader: Reader, query: GetCursor) -> CursorAnswer:
+def read_cursor(reader: Reader, query: GetCursor) -> CursorAnswer:
     if not is_supported(reader):
         return CursorAnswer(value=b"")
     row = reader.row("SELECT value FROM cursors WHERE bucket = ? AND name = ?", (query.bucket, query.name))

@@ -14,7 +14,7 @@ VERSION = 19
 _OLDEST = "SELECT min((SELECT min(stamp) FROM history WHERE hold = holds.hold)) FROM holds"
 
 
-def defer(tx: Tx, bucket: str, key: bytes, version: int, at: At) -> None:
+def schedule_retry(tx: Tx, bucket: str, key: bytes, version: int, at: At) -> None:
     """Schedules a retry of a storage class change that may have skipped shared blocks.
 
     It does nothing unless some deleted version still references its blocks.

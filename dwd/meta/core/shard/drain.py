@@ -55,7 +55,7 @@ def release_manifest(shard: Shard, manifest: int) -> None:
         queue(shard, DrainKind.MANIFEST, manifest)
 
 
-def drain(shard: Shard, command: Drain, at: At) -> Receipt:
+def process_cleanup_queue(shard: Shard, command: Drain, at: At) -> Receipt:
     if not 0 < command.limit <= DRAIN_LIMIT_MAX:
         raise InvalidArgument("meta.limit", f"a limit of 1 to {DRAIN_LIMIT_MAX} rows")
     done = 0
@@ -95,7 +95,7 @@ def _drain_list(shard: Shard, target: int, at: At) -> tuple[int, bool]:
     if row is None:
         shard.tx.run("DELETE FROM lists WHERE list = ?", (target,))
         return 1, False
-    ids = extents.names(row[1])
+    ids = extents.decode_block_ids(row[1])
     for block in ids:
         references.release(shard, block, at)
     shard.tx.run("DELETE FROM list_rows WHERE list = ? AND position = ?", (target, row[0]))

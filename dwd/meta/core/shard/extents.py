@@ -59,6 +59,6 @@ def decode(encoded: bytes) -> list[Extent]:
     return [Extent(*fields) for fields in _EXTENT.iter_unpack(encoded[1:])]
 
 
-def names(encoded: bytes) -> list[BlockId]:
+def decode_block_ids(encoded: bytes) -> list[BlockId]:
     """Returns the block of each extent. Raises as `decode` does."""
     return [extent.block for extent in decode(encoded)]

@@ -67,7 +67,7 @@ def read_job_floor(shard: Shard) -> int:
     return job_floor
 
 
-def fences(reader: Reader) -> FencesAnswer:
+def list_fences(reader: Reader) -> FencesAnswer:
     floor = reader.row("SELECT value FROM counters WHERE name = ?", (FLOOR,)) or (0,)
     rows = reader.rows("SELECT job, epoch FROM fences WHERE epoch < ? ORDER BY job", (OVER,))
     return FencesAnswer(floor=JobId(floor[0]), fences=tuple(Fence(job=JobId(job), epoch=epoch) for job, epoch in rows))

@@ -48,7 +48,7 @@ def upgrade(tx: Tx) -> None:
     )
 
 
-def is_counted(reader: Reader) -> bool:
+def has_block_counts(reader: Reader) -> bool:
     """Returns whether the shard's active version has these counts."""
     return has_table(reader, "bucket_blocks")
 
@@ -68,7 +68,7 @@ def write(tx: Tx, changes: Mapping[HoldingKey, int]) -> None:
 
 
 def read_block_counts(reader: Reader, query: GetHoldings) -> HoldingsAnswer:
-    if not is_counted(reader):
+    if not has_block_counts(reader):
         return HoldingsAnswer(counted=False, holdings=())
     if query.limit > 0:
         return _list_by_bucket(reader, query.after, min(query.limit, QUERY_PAGE_MAX))

@@ -31,11 +31,13 @@ def _move_versions(shard: Shard, command: MoveVersions, at: At) -> Receipt:
     for target in command.versions:
         shard.check_key_writable(command.bucket, target.key.encode(), command.bucket_epoch)
         check_metadata(size=0, etag="", headers=target.headers, checksum="")
-    moved = sum(move(shard, command.bucket, target, command.storage_class, at) for target in command.versions)
+    moved = sum(
+        change_storage_class(shard, command.bucket, target, command.storage_class, at) for target in command.versions
+    )
     return Receipt(index=at.index, stamp=at.stamp, count=moved)
 
 
-def move(
+def change_storage_class(
     shard: Shard, bucket: str, one: Moved, storage_class: str, at: At, *, shared: bool = False, again: bool = False
 ) -> bool:
     """Updates a version's headers and the storage class of its blocks. Returns False if the version has changed.
@@ -49,7 +51,7 @@ def move(
         return False
     versions.replace_headers(shard, bucket, key, version, one.headers, at)
     if not _set_block_classes(shard, version.content, storage_class, shared=shared) and not (shared or again):
-        deferred_moves.defer(shard.tx, bucket, key, one.version, at)
+        deferred_moves.schedule_retry(shard.tx, bucket, key, one.version, at)
     return True
 
 
@@ -59,7 +61,9 @@ def _set_block_classes(shard: Shard, content: Present, storage_class: str, *, sh
     For an object with a manifest it returns False, because the change is only queued for later commands.
     """
     if content.blocks is not None:
-        return references.set_storage_class(shard, extents.names(content.blocks), storage_class, shared=shared)
+        return references.set_storage_class(
+            shard, extents.decode_block_ids(content.blocks), storage_class, shared=shared
+        )
     if content.manifest is not None:
         row = shard.tx.row("SELECT refs FROM manifests WHERE manifest = ?", (content.manifest,))
         if row is not None and (shared or row[0] == 1):

@@ -69,10 +69,10 @@ _FIND = f"SELECT {PRESENT} FROM objects WHERE bucket = ? AND key = ? AND version
 
 def find(reader: Reader, bucket: str, key: bytes) -> Present | None:
     row = reader.row(_FIND, (bucket, key))
-    return None if row is None else decode_present(row)
+    return None if row is None else decode_existing_object(row)
 
 
-def decode_present(row: Row) -> Present:
+def decode_existing_object(row: Row) -> Present:
     """Decodes a row of the PRESENT columns."""
     return Present(
         size=row[0],
@@ -88,7 +88,7 @@ def decode_present(row: Row) -> Present:
     )
 
 
-def object_row(row: Row, *, version: int = CURRENT, latest: bool = False) -> ObjectRow:
+def decode_object_row(row: Row, *, version: int = CURRENT, latest: bool = False) -> ObjectRow:
     """Decodes a row of COLUMNS."""
     return ObjectRow(
         bucket=row[0],
@@ -108,15 +108,15 @@ def object_row(row: Row, *, version: int = CURRENT, latest: bool = False) -> Obj
     )
 
 
-def listed_bytes(row: Row) -> int:
+def listing_entry_size(row: Row) -> int:
     """Returns the size of the key, headers and key envelope in a row of COLUMNS, for limiting a page."""
     return len(row[1]) + len(row[6]) + len(row[13])
 
 
-def version_row(row: Row, *, latest: bool = False) -> ObjectRow:
+def decode_version_row(row: Row, *, latest: bool = False) -> ObjectRow:
     """Decodes a row of VERSION_COLUMNS."""
     return replace(
-        object_row(row),
+        decode_object_row(row),
         version=NULL_VERSION if row[14] else row[4],
         marker=bool(row[15]),
         latest=latest,
@@ -143,7 +143,7 @@ def write(shard: Shard, bucket: str, key: bytes, new: NewObject, old: Present | 
     """Writes the object and releases the data of `old`. The caller has already counted the references of `new`."""
     put_row(shard, bucket, key, new, at)
     if old is None:
-        shard.history.touch(bucket, key, NULL_VERSION)
+        shard.history.mark_changed(bucket, key, NULL_VERSION)
         shard.add_usage(bucket, objects=1, size=new.size)
     else:
         shard.add_usage(bucket, size=new.size - old.size)
@@ -183,7 +183,7 @@ def remove(shard: Shard, bucket: str, key: bytes, old: Present, at: At, *, expir
     shard.add_usage(bucket, objects=-1, size=-old.size)
     release(shard, bucket, key, NULL_VERSION, old, at)
     local_writes.record_deletion(shard, bucket, key, NULL_VERSION, at, expired=expired)
-    if shard.outbox.watches(bucket):
+    if shard.outbox.has_rules(bucket):
         shard.outbox.add(bucket, key, ObjectChange(Event.DELETED, CURRENT))
 
 
@@ -198,13 +198,13 @@ def share(shard: Shard, source: Present | NewObject) -> None:
     if source.manifest is not None:
         shard.tx.run("UPDATE manifests SET refs = refs + 1 WHERE manifest = ?", (source.manifest,))
     elif source.blocks is not None:
-        for block in extents.names(source.blocks):
+        for block in extents.decode_block_ids(source.blocks):
             references.add_reference(shard, block)
 
 
 def release(shard: Shard, bucket: str, key: bytes, version: int, old: Present, at: At) -> None:
     """Releases a removed version's data, unless a backup's changelog still needs it and takes over the reference."""
-    shard.history.touch(bucket, key, version)
+    shard.history.mark_changed(bucket, key, version)
     place = (old.inline_id, old.blocks, old.manifest)
     # Nobody has seen the inline bytes that this very command wrote, and it may need their id again.
     holders = (
@@ -221,7 +221,7 @@ def release_data(shard: Shard, inline_id: int | None, named: bytes | None, manif
     if inline_id is not None:
         shard.tx.run("DELETE FROM inline_data WHERE id = ?", (inline_id,))
     elif named is not None:
-        for block in extents.names(named):
+        for block in extents.decode_block_ids(named):
             references.release(shard, block, at)
     elif manifest is not None:
         release_manifest(shard, manifest)

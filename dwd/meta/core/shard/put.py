@@ -40,7 +40,7 @@ def put_object(shard: Shard, command: PutObject, at: At) -> Receipt:
     classes.check(shard.tx, command.storage_class)
     imports.check(shard, command, at)
     member = command.member
-    first = member is not None and bundles.check_joining(shard, command, member, at)
+    first = member is not None and bundles.check_bundled_put(shard, command, member, at)
     staged = _check_source(shard, command, key, at) if member is None else None
     old = objects.find(shard.tx, command.bucket, key)
     objects.check_precondition(command.precondition, old)
@@ -48,7 +48,7 @@ def put_object(shard: Shard, command: PutObject, at: At) -> Receipt:
 
     encoded_extents: bytes | None = None
     if member is not None:
-        encoded_extents = bundles.join(shard, command, member, at, first=first)
+        encoded_extents = bundles.add_to_bundle(shard, command, member, at, first=first)
     elif staged is not None:
         lists.append(shard, staged, command.blocks, at, hold=True, storage_class=command.storage_class)
         lists.make_manifest(shard, ((0, staged.list, command.size),))
@@ -128,7 +128,7 @@ def delete_object(shard: Shard, command: DeleteObject, at: At) -> Receipt:
     return _delete(shard, command, old, at)
 
 
-def delete_seen(shard: Shard, command: DeleteSeen, at: At) -> Receipt:
+def delete_if_unchanged(shard: Shard, command: DeleteSeen, at: At) -> Receipt:
     key = command.key.encode()
     shard.admit(command.bucket, key, command.bucket_epoch)
     versions.check(shard, command.versioning)
@@ -145,7 +145,7 @@ def _delete(shard: Shard, command: DeleteObject | DeleteSeen, old: objects.Prese
     elif old is not None:
         objects.remove(shard, command.bucket, key, old, at)
     else:  # a running restore may be about to create the key
-        shard.trackers.touch(command.bucket, key, NULL_VERSION, deleted=True)
+        shard.trackers.record_change(command.bucket, key, NULL_VERSION, deleted=True)
     return Receipt(index=at.index, stamp=at.stamp, existed=old is not None, count=name)
 
 

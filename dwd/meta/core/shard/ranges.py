@@ -6,7 +6,7 @@ LAST = b"\xff" * 8
 """Greater than every key: no UTF-8 has such a byte."""
 
 
-def successor(prefix: bytes) -> bytes:
+def prefix_end(prefix: bytes) -> bytes:
     """Returns the least key greater than every key that starts with `prefix`."""
     stripped = prefix.rstrip(b"\xff")
     return stripped[:-1] + bytes((stripped[-1] + 1,)) if stripped else LAST
@@ -20,7 +20,7 @@ def common_prefix(key: bytes, prefix: bytes, delimiter: bytes) -> bytes | None:
     return None if index < 0 else key[: index + len(delimiter)]
 
 
-def first_after(after: bytes, prefix: bytes, delimiter: bytes) -> bytes:
+def page_start_key(after: bytes, prefix: bytes, delimiter: bytes) -> bytes:
     """Returns the inclusive start key of the page that follows `after`.
 
     If `after` lies in a common prefix, that whole prefix is skipped, because it does not sort after `after`.
@@ -28,4 +28,4 @@ def first_after(after: bytes, prefix: bytes, delimiter: bytes) -> bytes:
     if after < prefix:
         return prefix
     rolled = common_prefix(after, prefix, delimiter) if after.startswith(prefix) else None
-    return successor(rolled) if rolled is not None else after + b"\0"
+    return prefix_end(rolled) if rolled is not None else after + b"\0"

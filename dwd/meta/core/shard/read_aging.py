@@ -37,7 +37,7 @@ _STAMP, _MARKER = 4, 15
 _OLDER = "SELECT 1 FROM versions WHERE bucket = ? AND key = ? AND stamp < ? LIMIT 1"
 
 
-def aged_versions(reader: Reader, query: AgedVersions) -> AgedAnswer:
+def scan_aged_versions(reader: Reader, query: AgedVersions) -> AgedAnswer:
     if not versions.supports_versioning(reader):
         return AgedAnswer(versions=(), scanned=0, more=False)
     return _scan_versions(reader, query) if query.kept else _scan_objects(reader, query)
@@ -73,7 +73,7 @@ def _count_fitting(rows: list[Row]) -> int:
     """Returns how many of the rows fit in a page."""
     size = 0
     for count, row in enumerate(rows, 1):
-        size += objects.listed_bytes(row)
+        size += objects.listing_entry_size(row)
         if size > PAGE_BYTES_MAX:
             return count
     return len(rows)
@@ -83,7 +83,7 @@ def _build_object_page(rows: list[Row], scanned: int, last_key: bytes | None) ->
     """Builds a page of objects that have no other versions. `last_key` is None at the end of the scan."""
     return AgedAnswer(
         versions=tuple(
-            [AgedVersion(object=objects.object_row(row, version=NULL_VERSION, latest=True)) for row in rows]
+            [AgedVersion(object=objects.decode_object_row(row, version=NULL_VERSION, latest=True)) for row in rows]
         ),
         scanned=scanned,
         more=last_key is not None,
@@ -122,7 +122,7 @@ def _scan_versions(reader: Reader, query: AgedVersions) -> AgedAnswer:
             newer = _NewerVersions(row[1])
         if (newer.stamp or row[_STAMP]) < query.before:
             aged.append(_describe_version(reader, row, newer))
-            size += objects.listed_bytes(row)
+            size += objects.listing_entry_size(row)
         newer.count_version(row[_STAMP], marker=bool(row[_MARKER]))
         if len(aged) == limit or size > PAGE_BYTES_MAX:
             return _truncate_page(aged, scanned + 1, newer)
@@ -149,7 +149,7 @@ def _read_versions(reader: Reader, query: AgedVersions) -> list[Row]:
 
 
 def _describe_version(reader: Reader, row: Row, front: _NewerVersions) -> AgedVersion:
-    version = objects.version_row(row, latest=not front.newer)
+    version = objects.decode_version_row(row, latest=not front.newer)
     alone = version.marker and not front.newer and reader.row(_OLDER, (row[0], row[1], row[_STAMP])) is None
     return AgedVersion(
         object=version, noncurrent=front.stamp, newer=front.newer, newer_objects=front.newer_objects, alone=alone

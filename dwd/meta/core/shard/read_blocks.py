@@ -38,7 +38,7 @@ _IN_SAMPLE = (
 )
 
 
-def gc_page(reader: Reader, query: GcPage) -> GcAnswer:
+def list_garbage(reader: Reader, query: GcPage) -> GcAnswer:
     limit = page_limit(query.limit)
     rows = list(
         reader.rows(
@@ -52,7 +52,7 @@ def gc_page(reader: Reader, query: GcPage) -> GcAnswer:
     )
 
 
-def repair_page(reader: Reader, query: RepairPage) -> BlockPageAnswer:
+def list_blocks_to_repair(reader: Reader, query: RepairPage) -> BlockPageAnswer:
     limit = page_limit(query.limit)
     where = " WHERE (handoffs IS NOT NULL OR missing IS NOT NULL OR wanted IS NOT NULL) AND (place, block) > (?, ?)"
     rows = reader.rows(
@@ -92,7 +92,7 @@ def bucket_blocks(reader: Reader, query: BucketBlocks) -> BucketBlocksAnswer:
     )
 
 
-def due_blocks(reader: Reader, query: DueBlocks) -> DueBlocksAnswer:
+def list_pending_transitions(reader: Reader, query: DueBlocks) -> DueBlocksAnswer:
     if not classes.is_supported(reader) or bounds.read_trim_bounds(reader) is not None:  # they can wait for the trim
         return DueBlocksAnswer(blocks=(), more=False)
     limit = page_limit(query.limit)
@@ -154,10 +154,10 @@ def _build_page(reader: Reader, rows: list[Row], limit: int) -> BlockPageAnswer:
 
 
 def _decode_owned(row: Row) -> OwnedBlock:
-    return OwnedBlock(stored=blocks.stored_block(row), bucket=row[blocks.BUCKET], key=row[blocks.KEY].decode())
+    return OwnedBlock(stored=blocks.decode_stored_block(row), bucket=row[blocks.BUCKET], key=row[blocks.KEY].decode())
 
 
-def usage(reader: Reader, query: GetUsage) -> UsageAnswer:
+def read_bucket_usage(reader: Reader, query: GetUsage) -> UsageAnswer:
     limit = page_limit(query.limit)
     sql = "SELECT bucket, objects, bytes, uploads, packed, stored FROM buckets WHERE "
     if query.bucket:
@@ -172,7 +172,7 @@ def usage(reader: Reader, query: GetUsage) -> UsageAnswer:
     )
 
 
-def counts(reader: Reader) -> ShardCounts:
+def read_shard_counts(reader: Reader) -> ShardCounts:
     totals: dict[str, int] = dict(reader.rows("SELECT name, value FROM counters"))
     used = reader.row("SELECT coalesce(sum(objects), 0), coalesce(sum(bytes), 0) FROM buckets") or (0, 0)
     drains = reader.row("SELECT count(*) FROM drains") or (0,)

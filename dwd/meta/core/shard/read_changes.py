@@ -26,7 +26,7 @@ _VERSIONS = (
 _TOMBSTONES = "SELECT changed, stamp, bucket, key, 0, '', 0, 1, 0 FROM tombstones WHERE changed > ?"
 
 
-def changes(reader: Reader, query: ChangesPage) -> ChangesAnswer:
+def read_change_feed(reader: Reader, query: ChangesPage) -> ChangesAnswer:
     """Returns a page of the feed. A cursor of 0 marks a new reader, which needs no earlier deletions."""
     limit = page_limit(query.limit)
     start = reader.row("SELECT value FROM counters WHERE name = 'feed_start'")

@@ -32,7 +32,7 @@ from dwd.meta.core.shard.queries import (
     PartBoundsAnswer,
     VersionsAnswer,
 )
-from dwd.meta.core.shard.ranges import common_prefix, successor
+from dwd.meta.core.shard.ranges import common_prefix, prefix_end
 from dwd.meta.core.shard.resharding import bounds, foreign
 from dwd.meta.core.shard.resharding.bounds import Bounds
 from dwd.meta.core.shard.rows import ObjectRow, OwnedBlock, PlacedBlock
@@ -84,11 +84,11 @@ def _find(
     key = query.key.encode()
     row = versions.select(reader, objects.VERSION_COLUMNS, query.bucket, key, query.version)
     if row is not None:
-        return row, objects.version_row(row)
+        return row, objects.decode_version_row(row)
     row = reader.row(_ONE, (query.bucket, key))
     if row is None or not versions.is_current(reader, query.bucket, key, query.version):
         return None
-    version = objects.object_row(row)
+    version = objects.decode_object_row(row)
     return row, version if query.version == CURRENT else replace(version, version=NULL_VERSION)
 
 
@@ -141,13 +141,13 @@ def object_parts(reader: Reader, query: GetObjectParts) -> ObjectPartsAnswer:
         return ObjectPartsAnswer(object=version, parts=())
     after = max(query.after, 0)
     end = after + page_limit(query.limit)
-    parts = sized_parts(reader, row[_MANIFEST])[after:end]
+    parts = read_part_details(reader, row[_MANIFEST])[after:end]
     return ObjectPartsAnswer(
         object=version, parts=tuple(ObjectPart(size=size, checksum=checksum) for size, checksum in parts)
     )
 
 
-def sized_parts(reader: Reader, manifest: int) -> list[tuple[int, str]]:
+def read_part_details(reader: Reader, manifest: int) -> list[tuple[int, str]]:
     """Returns the size and the checksum of each part of a manifest."""
     sizes = [size for _, _, size in _read_parts(reader, manifest)]
     return list(zip(sizes, part_checksums.read(reader, manifest, len(sizes)), strict=True))
@@ -170,17 +170,17 @@ def list_objects(reader: Reader, query: ListObjects) -> ListAnswer:
                 break
             rows.append(row)
             last = row[1]
-            size += objects.listed_bytes(row)
+            size += objects.listing_entry_size(row)
         if rolled is None:
             return _build_listing(rows, prefixes, None)
         prefixes.append(rolled)
         size += len(rolled)
-        last, seek = rolled, successor(rolled)
+        last, seek = rolled, prefix_end(rolled)
 
 
 def _build_listing(rows: list[Row], prefixes: list[bytes], cut_after: bytes | None) -> ListAnswer:
     return ListAnswer(
-        objects=tuple(objects.object_row(row) for row in rows),
+        objects=tuple(objects.decode_object_row(row) for row in rows),
         prefixes=tuple(p.decode() for p in prefixes),
         truncated=cut_after is not None,
         next_after="" if cut_after is None else cut_after.decode(),
@@ -257,8 +257,8 @@ def _locate(reader: Reader, name: BlockId, own: Bounds | None) -> tuple[OwnedBlo
     """
     bundled = members.find(reader, name)
     member = bundled.member if bundled else None
-    if row := blocks.find_named(reader, bundled.bundle if bundled else name):
-        bucket, key, stored = row[blocks.BUCKET], row[blocks.KEY], blocks.stored_block(row)
+    if row := blocks.find_by_original_id(reader, bundled.bundle if bundled else name):
+        bucket, key, stored = row[blocks.BUCKET], row[blocks.KEY], blocks.decode_stored_block(row)
         if own is None or own.contains(bucket, key):
             return OwnedBlock(stored=stored, bucket=bucket, key=key.decode()), member, False
         length = (member or stored).plain_length
@@ -313,7 +313,7 @@ def list_versions(reader: Reader, query: ListVersions) -> VersionsAnswer:
             if row[_FROM_OBJECTS] and row[1] == key:
                 continue
             rolled = common_prefix(row[1], prefix, delimiter)
-            if page.full():
+            if page.is_full():
                 return page.answer(truncated=True)
             if rolled is not None:
                 break
@@ -322,7 +322,7 @@ def list_versions(reader: Reader, query: ListVersions) -> VersionsAnswer:
         if rolled is None:
             return page.answer(truncated=False)
         page.add_prefix(rolled)
-        seek = successor(rolled)
+        seek = prefix_end(rolled)
 
 
 def _read_older_versions(reader: Reader, bucket: str, key: bytes, version: int) -> Iterator[Row]:
@@ -343,17 +343,17 @@ class _Page:
         self._next = ("", 0)
         self._size = 0
 
-    def full(self) -> bool:
+    def is_full(self) -> bool:
         return len(self._versions) + len(self._prefixes) >= self._limit or self._size > PAGE_BYTES_MAX
 
     def add(self, row: Row, *, latest: bool) -> bool:
         """Adds a version, or returns False if the page is full."""
-        if self.full():
+        if self.is_full():
             return False
-        entry = objects.version_row(row, latest=latest)
+        entry = objects.decode_version_row(row, latest=latest)
         self._versions.append(entry)
         self._next = (entry.key, entry.modified)  # not "null": another version may have that ID by then
-        self._size += objects.listed_bytes(row)
+        self._size += objects.listing_entry_size(row)
         return True
 
     def add_prefix(self, prefix: bytes) -> None:

@@ -15,7 +15,7 @@ from dwd.meta.core.shard.queries import (
     UploadAnswer,
     UploadsAnswer,
 )
-from dwd.meta.core.shard.ranges import common_prefix, successor
+from dwd.meta.core.shard.ranges import common_prefix, prefix_end
 from dwd.meta.core.shard.read_objects import page_limit, select_range_blocks, walk_list
 from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.rows import ObjectRow, PartRow, UploadRow
@@ -85,7 +85,7 @@ def list_uploads(reader: Reader, query: ListUploads) -> UploadsAnswer:
     after = query.after_key.encode()
     first, end = bounds.scan_range(reader, query.bucket, prefix, after, delimiter)
     seek = (first, "")
-    listed = after >= max(prefix, bounds.keys_of(reader, query.bucket)[0])
+    listed = after >= max(prefix, bounds.read_own_key_range(reader, query.bucket)[0])
     if query.after_upload and listed and common_prefix(after, prefix, delimiter) is None:
         seek = (after, query.after_upload)
     rows: list[Row] = []
@@ -109,7 +109,7 @@ def list_uploads(reader: Reader, query: ListUploads) -> UploadsAnswer:
             return _build_page(rows, prefixes, truncated=False)
         prefixes.append(rolled)
         size += len(rolled)
-        seek = (successor(rolled), "")
+        seek = (prefix_end(rolled), "")
 
 
 def _build_page(rows: list[Row], prefixes: list[bytes], *, truncated: bool) -> UploadsAnswer:

@@ -22,7 +22,7 @@ def add_reference(shard: Shard, name: BlockId) -> None:
     convert_to_foreign(shard, name)
     if members.find(shard.tx, name):
         members.change_refs(shard, name, 1)
-    elif row := blocks.find_named(shard.tx, name):
+    elif row := blocks.find_by_original_id(shard.tx, name):
         blocks.change_refs(shard, row, 1)
     else:
         foreign.change_refs(shard.tx, name, 1)
@@ -36,7 +36,7 @@ def release(shard: Shard, name: BlockId, at: At) -> None:
             members.change_refs(shard, name, -1)
         elif members.remove(shard, member, at):
             release(shard, member.bundle, at)
-    elif row := blocks.find_named(shard.tx, name):
+    elif row := blocks.find_by_original_id(shard.tx, name):
         if row[blocks.REFS] > 1:
             blocks.change_refs(shard, row, -1)
         else:
@@ -58,7 +58,7 @@ def set_storage_class(shard: Shard, names: Iterable[BlockId], storage_class: str
                 members.set_storage_class(shard, name, storage_class)
             else:
                 all_changed = False
-        elif (row := blocks.find_named(shard.tx, name)) and (shared or row[blocks.REFS] == own):
+        elif (row := blocks.find_by_original_id(shard.tx, name)) and (shared or row[blocks.REFS] == own):
             classes.note(shard.tx, (BlockId(row[0]),), storage_class, due=True)
         else:
             all_changed = False
@@ -86,7 +86,7 @@ def is_own(shard: Shard, name: BlockId) -> bool:
 
     If the shard still has its sibling's rows after a split, call `convert_to_foreign` first.
     """
-    return bool(members.find(shard.tx, name) or blocks.find_named(shard.tx, name))
+    return bool(members.find(shard.tx, name) or blocks.find_by_original_id(shard.tx, name))
 
 
 def convert_to_foreign(shard: Shard, name: BlockId) -> None:
@@ -100,10 +100,10 @@ def remove_sibling_row(shard: Shard, name: BlockId) -> foreign.ForeignRow | None
     if not shard.is_trimming():
         return None
     member = members.find(shard.tx, name)
-    row = blocks.find_named(shard.tx, member.bundle if member else name)
+    row = blocks.find_by_original_id(shard.tx, member.bundle if member else name)
     if row is None or shard.bounds().contains(row[blocks.BUCKET], row[blocks.KEY]):
         return None
     if member is None or members.remove_without_tombstone(shard, member):
         blocks.delete_block_row(shard, row)
-    content, refs = (member.member, member.refs) if member else (blocks.stored_block(row), row[blocks.REFS])
+    content, refs = (member.member, member.refs) if member else (blocks.decode_stored_block(row), row[blocks.REFS])
     return foreign.ForeignRow(name, row[blocks.BUCKET], row[blocks.KEY], content.plain_length, refs)

@@ -12,7 +12,7 @@ from dwd.base.blocks import StoredBlock
 from dwd.base.errors import Busy, Conflict, InvalidArgument, InvariantViolation
 from dwd.base.ids import LayoutEpoch, RegionId
 from dwd.base.limits import KEY_BYTES_MAX
-from dwd.base.regions import region_closed
+from dwd.base.regions import region_closed_error
 from dwd.meta.core.shard import classes, holdings
 from dwd.meta.core.shard.bundles import schema as bundles
 from dwd.meta.core.shard.changelog.recorder import ChangelogWriter
@@ -123,7 +123,7 @@ class Shard:
             self._layouts.clear()
         if self._holdings:
             if self._holdings_counted is None:
-                self._holdings_counted = holdings.is_counted(tx)
+                self._holdings_counted = holdings.has_block_counts(tx)
             if self._holdings_counted:
                 holdings.write(tx, self._holdings)
             self._holdings.clear()
@@ -254,7 +254,7 @@ class Shard:
             row = self.tx.row("SELECT refusal FROM write_gate") if schema.is_supported(self.tx) else None
             self._refusal = "" if row is None else row[0]
         if self._refusal:
-            raise region_closed(self._refusal)
+            raise region_closed_error(self._refusal)
         self.check_key_writable(bucket, key, epoch)
 
     def check_key_writable(self, bucket: str, key: bytes, epoch: int) -> None:

@@ -146,7 +146,7 @@ def _read_source_extents(shard: Shard, command: SharePart) -> list[extents.Exten
     for placed in source.blocks:
         stored, skipped = placed.content, max(0, first - placed.offset)
         length = min(end, placed.end) - placed.offset - skipped
-        name = stored.block if placed.member or placed.foreign else blocks.name_of(shard, stored.block)
+        name = stored.block if placed.member or placed.foreign else blocks.read_original_id(shard, stored.block)
         shared.append(extents.Extent(name, placed.start + skipped, 0 if length == stored.plain_length else length))
     return shared
 

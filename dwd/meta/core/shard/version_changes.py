@@ -79,7 +79,7 @@ def _delete_version(shard: Shard, command: DeleteVersion, at: At) -> Receipt:
     key = command.key.encode()
     version = versions.find(shard.tx, command.bucket, key, command.version)
     if version is None:  # a restore may still be about to write this version
-        shard.trackers.touch(command.bucket, key, command.version, deleted=True)
+        shard.trackers.record_change(command.bucket, key, command.version, deleted=True)
         return Receipt(index=at.index, stamp=at.stamp, count=command.version)
     if command.expected_stamp not in {0, version.stamp}:
         raise Conflict("meta.object_changed", "it was written again meanwhile")

@@ -153,14 +153,14 @@ def write(
     at = local_writes.make_version_time(shard, bucket, at)
     name = at.stamp if versioning is Versioning.ENABLED else NULL_VERSION
     local_writes.record_write(shard, bucket, key, name, at, size=new.size, etag=new.etag)
-    if shard.outbox.watches(bucket):
+    if shard.outbox.has_rules(bucket):
         version = CURRENT if versioning is Versioning.OFF else name
         shard.outbox.add(bucket, key, make_creation_change(version, new.size, new.etag, new.part_count))
     if versioning is Versioning.OFF:
         objects.write(shard, bucket, key, new, old, at)
         return CURRENT
     _prepare_for_new_version(shard, bucket, key, old, at, versioning)
-    shard.history.touch(bucket, key, name)
+    shard.history.mark_changed(bucket, key, name)
     objects.put_row(shard, bucket, key, new, at)
     _copy_to_versions(shard, bucket, key, is_null=versioning is Versioning.SUSPENDED, lock=lock)
     shard.add_usage(bucket, objects=1, size=new.size)
@@ -174,9 +174,9 @@ def write_marker(
     _prepare_for_new_version(shard, bucket, key, old, at, versioning)
     at, is_null = local_writes.make_version_time(shard, bucket, at), versioning is Versioning.SUSPENDED
     name = NULL_VERSION if is_null else at.stamp
-    shard.history.touch(bucket, key, name)
+    shard.history.mark_changed(bucket, key, name)
     local_writes.record_write(shard, bucket, key, name, at)
-    if shard.outbox.watches(bucket):
+    if shard.outbox.has_rules(bucket):
         shard.outbox.add(bucket, key, ObjectChange(Event.MARKED, name))
     shard.tx.run(
         "INSERT INTO versions VALUES (?, ?, ?, ?, 1, ?, 0, '', x'', '', 0, NULL, NULL, NULL, -1, x'', 0, 0, 0)",
@@ -231,7 +231,7 @@ def delete(shard: Shard, bucket: str, key: bytes, found: Version, at: At) -> Non
         return
     _delete_row(shard, bucket, key, found, at)
     local_writes.record_deletion(shard, bucket, key, found.name, at)
-    if shard.outbox.watches(bucket):
+    if shard.outbox.has_rules(bucket):
         shard.outbox.add(bucket, key, ObjectChange(Event.DELETED, found.name))
     sync_current_row(shard, bucket, key, at)
 
@@ -257,7 +257,7 @@ def preserve_null_version(shard: Shard, bucket: str, key: bytes) -> None:
     if shard.tx.row(f"SELECT 1 {_OF_KEY} LIMIT 1", (bucket, key)) is None:
         _copy_to_versions(shard, bucket, key, is_null=True)
         if shard.tx.changed():
-            shard.history.touch(bucket, key, NULL_VERSION)
+            shard.history.mark_changed(bucket, key, NULL_VERSION)
 
 
 def lock(shard: Shard, bucket: str, key: bytes, found: Version, wanted: Lock, at: At) -> None:
@@ -281,7 +281,7 @@ def replace_headers(shard: Shard, bucket: str, key: bytes, found: Version, heade
 def set_lock(shard: Shard, bucket: str, key: bytes, found: Version, wanted: Lock, at: At) -> None:
     """Updates the lock in the version's row."""
     preserve_null_version(shard, bucket, key)
-    shard.history.touch(bucket, key, found.name)
+    shard.history.mark_changed(bucket, key, found.name)
     shard.tx.run(
         "UPDATE versions SET lock_mode = ?, lock_until = ?, held = ?, changed = ?"
         " WHERE bucket = ? AND key = ? AND stamp = ?",
@@ -291,13 +291,13 @@ def set_lock(shard: Shard, bucket: str, key: bytes, found: Version, wanted: Lock
 
 def set_headers(shard: Shard, bucket: str, key: bytes, found: Version, headers: bytes, at: At) -> None:
     """Updates a version's headers in both `versions` and `objects`."""
-    if shard.outbox.watches(bucket):
+    if shard.outbox.has_rules(bucket):
         old, version = found.content, found.name if found.stored else CURRENT
         for edit in recorder.list_header_events(
             old.headers, headers, at.origin, version=version, size=old.size, etag=old.etag
         ):
             shard.outbox.add(bucket, key, edit)
-    shard.history.touch(bucket, key, found.name)
+    shard.history.mark_changed(bucket, key, found.name)
     change = "SET headers = ?, changed = ? WHERE bucket = ? AND key = ?"
     values = (headers, at.index, bucket, key)
     if found.stored:
@@ -338,7 +338,7 @@ def _parse_version(row: Row) -> Version:
         is_null=bool(row[1]),
         marker=bool(row[2]),
         lock=Lock(mode=LockMode(row[3]), until_unix_ms=row[4], hold=bool(row[5])),
-        content=objects.decode_present(row[6:]),
+        content=objects.decode_existing_object(row[6:]),
     )
 
 
@@ -346,4 +346,4 @@ def _find_current(reader: Reader, bucket: str, key: bytes) -> Version | None:
     row = reader.row(_CURRENT, (bucket, key))
     if row is None:
         return None
-    return Version(stamp=row[-1], is_null=True, marker=False, content=objects.decode_present(row), stored=False)
+    return Version(stamp=row[-1], is_null=True, marker=False, content=objects.decode_existing_object(row), stored=False)

@@ -25,7 +25,7 @@ def can_lease(row: JobRow, node: NodeId, now_ms: int, up: Collection[NodeId]) ->
     return row.state in LEASABLE and free
 
 
-def turn_seconds(row: JobRow, node: NodeId, *, rows: Sequence[JobRow], up: Collection[NodeId]) -> float:
+def lease_delay_seconds(row: JobRow, node: NodeId, *, rows: Sequence[JobRow], up: Collection[NodeId]) -> float:
     """Returns how long `node` waits before it requests the job's lease.
 
     Nodes that run the fewest jobs go first. A node that let the lease expire goes last.

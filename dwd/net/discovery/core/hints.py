@@ -79,7 +79,7 @@ class Hints:
                 self._confirmed.discard(node)
         self._leads = {node: leads for node, leads in self._leads.items() if node in committed}
 
-    def learn(self, hint: Hint) -> bool:
+    def record_announcement(self, hint: Hint) -> bool:
         """Records an address that the node announced itself, and returns whether its address changed."""
         node = hint.node
         if node == self._own or node not in self._committed:
@@ -101,7 +101,7 @@ class Hints:
             return
         self._leads[node] = (address, *self._leads.get(node, ()))[:LEADS_MAX]
 
-    def drop_leads(self) -> None:
+    def clear_reported_addresses(self) -> None:
         """Forgets the addresses reported by third parties, after they were tried. Correct ones are reported again."""
         self._leads.clear()
 
@@ -130,7 +130,7 @@ class Hints:
         """Returns all hints for gossiping, sorted by node."""
         return tuple(self._hints[node] for node in sorted(self._hints))
 
-    def uncommitted(self) -> tuple[Hint, ...]:
+    def list_uncommitted(self) -> tuple[Hint, ...]:
         """Returns the announced addresses that differ from the committed ones. These must survive a restart."""
         return tuple(hint for hint in self.list_hints() if self._committed.get(hint.node) != hint.address)
 

@@ -208,7 +208,7 @@ async def _retry_bulk_socket(ask: Callable[[ExitStack], Awaitable[_BulkSocket | 
     pause, connected = RETRY_SECONDS_MIN, False
     while not connected:
         await asyncio.sleep(pause)
-        pause = backoff.doubled(pause, RETRY_SECONDS_MIN, RETRY_SECONDS_MAX)
+        pause = backoff.double_pause(pause, RETRY_SECONDS_MIN, RETRY_SECONDS_MAX)
         with ExitStack() as trial, suppress(DwError):
             connected = await ask(trial) is not None
     retire()

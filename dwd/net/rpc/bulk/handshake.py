@@ -98,7 +98,7 @@ async def accept(
 
 @lru_cache(maxsize=1)
 def _server_context(credential: Credential) -> ssl.SSLContext:
-    context = tls.server_context()
+    context = tls.new_server_context()
     context.load_verify_locations(cadata=credential.authority.decode())
     context.verify_mode, context.num_tickets = ssl.CERT_REQUIRED, 0
     tls.load_pair(context, credential.certificate, credential.key)

@@ -144,7 +144,7 @@ class Routes:
             peer.is_suspected, peer.is_urgent, peer.tells = True, peer.is_urgent or suddenly, peer.tells or tells
             peer.woken.set()
 
-    async def test(self, node: NodeId) -> Route | None:
+    async def probe_node(self, node: NodeId) -> Route | None:
         """Tests the route to a node now, and changes it if need be. Returns None if none works. Raises NotFound."""
         _ = self._direct.address(node)
         peer = self._ensure_watched(node)

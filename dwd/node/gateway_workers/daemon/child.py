@@ -15,7 +15,7 @@ from dwd.node.gateway_workers.daemon.rpc_handler import WorkerRpcHandler
 from dwd.node.gateway_workers.local_socket import open_local_socket
 from dwd.node.gateway_workers.messages import DaemonState, WorkerConfig, WorkerReport
 from dwd.node.processes.calls import STALL_SECONDS, IpcCall, IpcClient, Verb, answer_calls, log_defect
-from dwd.node.processes.child import ChildProcess, socket_pair, spawn
+from dwd.node.processes.child import ChildProcess, open_socket_pair, spawn
 from dwd.runtime.observability import recent_lines
 from dwd.runtime.observability.busiest import BUCKETS
 from dwd.runtime.observability.increments import IncrementMerger
@@ -74,8 +74,8 @@ class Child(ChildProcess):
             payload, self._sent_state = b"" if state == self._sent_state else state.encode(), state
             answer = await self.line.call(Verb.PULSE, 0, payload, deadline=self._clock.monotonic() + STALL_SECONDS)
             report = WorkerReport.model_validate_json(answer)
-            self._metrics.absorb(report.metrics)
-            recent_lines.absorb(report.log)
+            self._metrics.merge_increments(report.metrics)
+            recent_lines.add_child_lines(report.log)
             BUCKETS.rerank_if_due(self._clock.monotonic())
             self._handler.apply_report(report)
             self.active, self.leaving = report.active, report.leaving
@@ -95,9 +95,9 @@ async def start_child(
     """Starts a worker, and kills it on exit. `config_for` receives its call socket and local socket. Raises OSError."""
     async with AsyncExitStack() as stack:
         tasks = await stack.enter_async_context(Tasks("gateway worker", log_defect))
-        (heartbeats, its_heartbeats), (calls, its_calls) = await socket_pair(stack), await socket_pair(stack)
+        (heartbeats, its_heartbeats), (calls, its_calls) = await open_socket_pair(stack), await open_socket_pair(stack)
         hatch = stack.enter_context(open_local_socket(handler.fragments, tasks, handler.pass_local))
-        reads, its_reads = await socket_pair(stack)
+        reads, its_reads = await open_socket_pair(stack)
         config = config_for(its_calls.fileno(), hatch.fileno()).model_copy(update={"rounds": its_reads.fileno()})
         await heartbeats.write(config.encode())
         with its_heartbeats, its_calls, its_reads:

@@ -62,7 +62,7 @@ class ForwardedRequests:
     async def _next(self, call: IpcCall) -> bytes:
         request = self._get_request(call)
         if call.payload and request.pace is not None:
-            request.pace.adopt(call.payload)
+            request.pace.apply_encoded(call.payload)
         return await request.next_step()
 
     async def _receive_body_piece(self, call: IpcCall) -> bytes:

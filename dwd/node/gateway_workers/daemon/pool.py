@@ -15,7 +15,7 @@ from functools import partial
 from dwd.api.admin.gateway_workers import GatewayWorker, GatewayWorkerState
 from dwd.api.s3.server import S3Server
 from dwd.base.ids import CONTROL_GROUP
-from dwd.features.audit.recording.core.backlog import worker_crash_note
+from dwd.features.audit.recording.core.backlog import make_worker_crash_event
 from dwd.meta.core.control.state import Part
 from dwd.net.rpc.bulk.tickets import BulkMode
 from dwd.node.context import NodeContext
@@ -25,7 +25,7 @@ from dwd.node.gateway_workers.daemon.read_rounds import RoundServer
 from dwd.node.gateway_workers.daemon.rpc_handler import WorkerRpcHandler
 from dwd.node.gateway_workers.messages import WorkerConfig
 from dwd.node.metadata import Metadata
-from dwd.node.processes.build import build_on_disk
+from dwd.node.processes.build import compute_build_id
 from dwd.node.processes.calls import log_defect
 from dwd.node.processes.supervisor import WorkerProcess
 from dwd.runtime.observability import increments
@@ -64,7 +64,7 @@ class WorkerPool:
                 )
 
         async with AsyncExitStack() as stack:
-            counters, build = self._open_counters(stack), await asyncio.to_thread(build_on_disk)
+            counters, build = self._open_counters(stack), await asyncio.to_thread(compute_build_id)
             heartbeats = await stack.enter_async_context(Tasks("pulses", log_defect))
             tasks = await stack.enter_async_context(Tasks("seats", lambda _name, error: node_context.on_fatal(error)))
             rounds = RoundServer(handler.read_round, node_context.clock, heartbeats)
@@ -98,7 +98,7 @@ class WorkerPool:
                 _ = await asyncio.wait(runs)
 
     def _audit_crash(self, number: int) -> None:
-        self._metadata.trail.note(worker_crash_note(self._context.clock.unix_ms(), number))
+        self._metadata.trail.note(make_worker_crash_event(self._context.clock.unix_ms(), number))
 
     def _open_counters(self, stack: AsyncExitStack) -> ChangeCounters:
         counters, databases = ChangeCounters(), self._metadata.databases

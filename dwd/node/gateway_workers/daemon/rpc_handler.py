@@ -92,7 +92,7 @@ class WorkerRpcHandler:
         for device, block, index in found.leftovers:
             self._store.leftovers.add(device, FragmentKey(block, index))
         for bucket, line in found.log_lines:
-            self._server.logs.keep_line(bucket, line)
+            self._server.logs.buffer_line(bucket, line)
         for node in found.silent:
             self._network.channels.suspect(node)
         self._databases.meter.merge(found.traffic)

@@ -39,7 +39,7 @@ from dwd.node.gateway_workers.worker.metadata import ConsensusProxy, DaemonFresh
 from dwd.node.gateway_workers.worker.middleware import WorkerMiddleware
 from dwd.node.gateway_workers.worker.triage import Triage
 from dwd.node.identity.keyring import KeyringSync
-from dwd.node.objects import block_store, open_objects
+from dwd.node.objects import make_block_store, open_objects
 from dwd.node.processes.calls import CALL_SECONDS, Handlers, IpcCall, IpcClient, Verb
 from dwd.node.serving.gateway_options import gateway_options
 from dwd.objects.credentials import ControlCredentials
@@ -111,7 +111,7 @@ class Gateway:
         stack.push_async_callback(self._channels.close)
         rounds = await SocketCarrier.from_socket(socket.socket(fileno=self._config.rounds))
         stack.callback(rounds.cut)
-        self._host.batch_reads(rounds, process.clock).add_done_callback(lambda _: self._line.over.cancel())
+        self._host.start_read_batching(rounds, process.clock).add_done_callback(lambda _: self._line.over.cancel())
         local_socket = stack.enter_context(socket.socket(fileno=self._config.hatch))
         dialer = LocalDialer(self._channels, self._config.bulk, process.identity.node_id, local_socket)
         if settings.blocks.device_processes:
@@ -120,7 +120,9 @@ class Gateway:
         stack.push_async_callback(remote.close)
         router = FragmentRouter(ControlTopology(NO_NODE, meta.view), LocalFragments(process.clock), remote)
         tiers = build_remote_tiers(process, meta, await stack.enter_async_context(open_remotes(process, meta)))
-        self._store = block_store(process, meta, ControlTopology(process.identity.node_id, meta.view), router, tiers)
+        self._store = make_block_store(
+            process, meta, ControlTopology(process.identity.node_id, meta.view), router, tiers
+        )
         stack.push_async_callback(self._store.close)
         context = await stack.enter_async_context(open_objects(process, meta, self._store))
         context.restores.port, context.regions.lease = self._triage, Isolation(meta.view, process.clock)
@@ -140,7 +142,7 @@ class Gateway:
         self._server.queue.is_overloaded = lambda: self._news.is_overloaded
 
         async def answer_pins(call: IpcCall) -> bytes:
-            return encode_value(await context.pins.answer(decode_value(PinQuery, call.payload)))
+            return encode_value(await context.pins.report_pins(decode_value(PinQuery, call.payload)))
 
         return {Verb.PULSE: self._heartbeat, Verb.DRAIN: self._drain, Verb.PINS: answer_pins}
 
@@ -184,7 +186,7 @@ class Gateway:
         if not self._accepting:
             self._accepting = True
             _ = self._server.start_on([socket.socket(fileno=number) for number in self._config.sockets])
-        store, lines = self._store, self._server.logs.take_lines(LOG_BYTES_MAX)
+        store, lines = self._store, self._server.logs.pop_lines(LOG_BYTES_MAX)
         meter = self._databases.meter
         traffic = meter.take(KEY_CHARACTERS_MAX)
         full = meter.has_more() or sum(len(line) for _, line in lines) >= LOG_BYTES_MAX
@@ -193,13 +195,13 @@ class Gateway:
         self._idle_heartbeats = 0 if self._server.active or self._leaving else self._idle_heartbeats + 1
         return WorkerReport(
             metrics=self._tally.take(),
-            log=recent_lines.take(),
+            log=recent_lines.drain_new_lines(),
             reports=store.reports.take(REPORT_ITEMS_MAX),
             leftovers=[(device, key.block, key.index) for device, key in store.leftovers.take(REPORT_ITEMS_MAX)],
             log_lines=lines,
             traffic=traffic,
             counts=self._server.meter.take(),
-            requests=self._middleware.finished.take(),
+            requests=self._middleware.finished.pop_batch(),
             silent=silent,
             more=bool(store.reports or store.leftovers or self._middleware.finished) or full,
             active=self._server.active,
@@ -215,7 +217,7 @@ class Gateway:
             has_failed = state.addresses.get(node, "").startswith(TUNNEL)
             self._channels.forget(node, leave_seconds=0 if has_failed else CLOSE_GRACE_SECONDS)
         if state.stopping is not None:
-            self._listener_state.stop(state.stopping)
+            self._listener_state.set_stop_admission(state.stopping)
         self._forwarder.suspected = state.suspects
         self._middleware.finished.set_sampling_secret(state.sampling_secret)
         self._databases.update_replicas(state.groups)

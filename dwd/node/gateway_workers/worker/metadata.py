@@ -85,7 +85,7 @@ class ConsensusProxy:
         self._node, self._daemon, self._databases, self._tasks = node, daemon, databases, tasks
         self._rounds: RoundClient | None = None
 
-    def batch_reads(self, daemon: SocketCarrier, clock: Clock) -> asyncio.Task[None]:
+    def start_read_batching(self, daemon: SocketCarrier, clock: Clock) -> asyncio.Task[None]:
         """Starts batching shard ReadIndex requests to the daemon's `RoundServer`.
 
         Returns a task that ends when the connection to the daemon ends.
@@ -97,7 +97,7 @@ class ConsensusProxy:
         """Returns the index to read at. Control group reads are rare and may be slow, so they are not batched."""
         with tracing.span("raft.read_index", group=group):
             if self._rounds is not None and group != CONTROL_GROUP:
-                return await self._rounds.join(group, deadline)
+                return await self._rounds.request_index(group, deadline)
             index, live = ROUND.unpack(await self._daemon.call(Verb.READ_ROUND, group, deadline=deadline))
             self._databases.update_generation(group, live)
             return LogIndex(index)

@@ -47,7 +47,7 @@ class RoundClient:
         _ = tasks.spawn(self._send(), name="round requests")
         self.over = tasks.spawn(self._receive(), name="round answers")
 
-    def join(self, group: GroupId, deadline: float) -> asyncio.Future[LogIndex]:
+    def request_index(self, group: GroupId, deadline: float) -> asyncio.Future[LogIndex]:
         """Queues a read for the shard's next ReadIndex round, and returns a future for the log index to read at.
 
         The future fails with the errors of `Host.read_index`.

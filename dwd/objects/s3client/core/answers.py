@@ -43,7 +43,7 @@ def read(data: bytes, root: str) -> Work[Element]:
     try:
         return (yield from parse_document(data.strip(), root))
     except InvalidArgument as error:
-        raise malformed_response(f"invalid {root}: {error.fields.get('why', error.message)}") from error
+        raise malformed_response_error(f"invalid {root}: {error.fields.get('why', error.message)}") from error
 
 
 def read_listing(data: bytes) -> Work[Listing]:
@@ -56,7 +56,7 @@ def read_listing(data: bytes) -> Work[Listing]:
             yield
         objects.append(_parse_object(texts_of(entry), decode))
     if (parse_number(text_of(tree, "KeyCount") or "") or 0) > len(objects) or list(children(tree, "CommonPrefixes")):
-        raise malformed_response("a listing omits some of its keys")
+        raise malformed_response_error("a listing omits some of its keys")
     token = text_of(tree, "NextContinuationToken") or ""
     return Listing(
         objects=tuple(objects),
@@ -93,7 +93,7 @@ def read_history(data: bytes) -> Work[tuple[list[ListedVersion], tuple[tuple[str
     """Works like `read_versions`, but includes delete markers. Sorts by key if the server lists markers last."""
     versions, next_query = yield from _parse_versions(data, ("Version", "DeleteMarker"))
     if any(entry.modified_unix_ms is None or entry.size < 0 for entry in versions):
-        raise malformed_response("a version has no size or date")
+        raise malformed_response_error("a version has no size or date")
     keys = [key for key, _ in groupby(entry.key for entry in versions)]
     if any(entry.marker for entry in versions[-1:]) and (
         len(set(keys)) < len(keys) or keys != sorted(keys, key=str.encode)
@@ -127,7 +127,7 @@ def _parse_versions(
     )
     truncated = _is_truncated(tree, unsaid=bool(next_query[0][1]))
     if not all(entry.key for entry in versions) or (truncated and not next_query[0][1]):
-        raise malformed_response("a version listing is missing a key")
+        raise malformed_response_error("a version listing is missing a key")
     return versions, next_query if truncated else ()
 
 
@@ -144,14 +144,14 @@ def _is_truncated(tree: Element, *, unsaid: bool) -> bool:
         return unsaid
     word = (text or "").strip().lower()
     if word not in {"true", "1", "false", "0"}:
-        raise malformed_response("a listing does not indicate whether it is truncated")
+        raise malformed_response_error("a listing does not indicate whether it is truncated")
     return word in {"true", "1"}
 
 
 def _parse_object(fields: dict[str, str], decode: Callable[[str], str]) -> RemoteObject:
     size, modified = parse_number(fields.get("Size", "")), parse_iso_date(fields.get("LastModified", ""))
     if size is None or modified is None or not fields.get("Key"):
-        raise malformed_response("an object has no key, size or date")
+        raise malformed_response_error("an object has no key, size or date")
     return RemoteObject(
         key=decode(fields["Key"]),
         size=size,
@@ -168,11 +168,11 @@ def read_parts(data: bytes) -> Work[tuple[tuple[CompletedPart, ...], int]]:
         fields = texts_of(entry)
         number = parse_number(fields.get("PartNumber", ""))
         if not number or "ETag" not in fields:
-            raise malformed_response("a part has no number or ETag")
+            raise malformed_response_error("a part has no number or ETag")
         parts.append(CompletedPart(number=number, etag=unquote_etag(fields["ETag"])))
     more = _is_truncated(tree, unsaid=bool(parts))
     if more and not parts:
-        raise malformed_response("a truncated listing has no continuation marker")
+        raise malformed_response_error("a truncated listing has no continuation marker")
     return tuple(parts), parts[-1].number if more else 0
 
 
@@ -198,7 +198,7 @@ def read_text(data: bytes, root: str, name: str) -> Work[str]:
     """Returns the text of a required child of the root. Raises Corrupt if it is missing."""
     text = text_of((yield from read(data, root)), name)
     if not text:
-        raise malformed_response(f"{root} has no {name}")
+        raise malformed_response_error(f"{root} has no {name}")
     return text
 
 
@@ -252,7 +252,7 @@ def quote_etag(etag: str) -> str:
     return f'"{etag}"'
 
 
-def malformed_response(why: str) -> Corrupt:
+def malformed_response_error(why: str) -> Corrupt:
     return Corrupt(
         "remote.malformed_answer",
         f"the server returned an invalid S3 response: {why}",

@@ -14,7 +14,7 @@ from dwd.base.numbers import parse_number
 from dwd.base.versions import Lock, LockMode
 from dwd.objects.core.checksums import is_md5_etag
 from dwd.objects.core.ranges import ByteRange
-from dwd.objects.s3client.core.answers import malformed_response, unquote_etag
+from dwd.objects.s3client.core.answers import malformed_response_error, unquote_etag
 from dwd.objects.s3client.ports import RemoteObject
 from dwd.objects.s3protocol.checksums import KIND_OF_HEADER
 from dwd.objects.s3protocol.dates import parse_http_date, parse_iso_date
@@ -39,10 +39,10 @@ def parse_remote_object(key: str, headers: Mapping[str, str]) -> RemoteObject:
     size = size_of(headers)
     modified = parse_http_date(headers.get("last-modified", ""))
     if size is None or modified is None:
-        raise malformed_response("an object has no length or date")
+        raise malformed_response_error("an object has no length or date")
     etag = unquote_etag(headers.get("etag", ""))
     if _is_web_page(etag, headers):
-        raise malformed_response("got a web page instead of an object")
+        raise malformed_response_error("got a web page instead of an object")
     return RemoteObject(
         key=key,
         size=size,
@@ -79,7 +79,7 @@ def check_download(key: str, status: int, headers: Mapping[str, str], etag: str,
     """Raises Conflict or Corrupt unless a GET response has the requested ETag and byte range."""
     info = parse_remote_object(key, headers)
     if is_decompressed(headers):
-        raise malformed_response("an object was decompressed in transit; set Cache-Control: no-transform on it")
+        raise malformed_response_error("an object was decompressed in transit; set Cache-Control: no-transform on it")
     if etag and info.etag != etag:
         raise Conflict("remote.changed", f"the server returned a different version of {key!r} than requested")
     start, end = (0, info.size) if wanted is None else (wanted.start, min(wanted.end, info.size))
@@ -88,7 +88,7 @@ def check_download(key: str, status: int, headers: Mapping[str, str], etag: str,
     else:
         is_expected_range = status == 200 and (start, end) == (0, info.size)
     if not is_expected_range:
-        raise malformed_response("got a different byte range than requested")
+        raise malformed_response_error("got a different byte range than requested")
 
 
 def _is_web_page(etag: str, headers: Mapping[str, str]) -> bool:
@@ -126,7 +126,7 @@ def _parse_lock(headers: Mapping[str, str]) -> Lock | None:
         return Lock(hold=True) if hold else None
     until = parse_iso_date(headers.get("x-amz-object-lock-retain-until-date", ""))
     if not until or mode not in {"GOVERNANCE", "COMPLIANCE"}:
-        raise malformed_response("the retention of an object has no valid mode or date")
+        raise malformed_response_error("the retention of an object has no valid mode or date")
     return Lock(mode=LockMode[mode], until_unix_ms=until, hold=hold)
 
 

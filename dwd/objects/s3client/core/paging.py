@@ -5,7 +5,7 @@ Source: R. P. Brent's cycle detection, which compares each value with the one at
 
 from __future__ import annotations
 
-from dwd.objects.s3client.core.answers import malformed_response
+from dwd.objects.s3client.core.answers import malformed_response_error
 
 EMPTY_PAGES_MAX = 1_000
 """The limit on consecutive empty pages. A server may send some while it skips delete markers."""
@@ -23,10 +23,10 @@ class LoopGuard:
         if last is None:
             self._empty += 1
             if self._empty > EMPTY_PAGES_MAX:
-                raise malformed_response(f"a listing has over {EMPTY_PAGES_MAX:,} consecutive empty pages")
+                raise malformed_response_error(f"a listing has over {EMPTY_PAGES_MAX:,} consecutive empty pages")
             return
         if last in (self._previous, self._checkpoint):
-            raise malformed_response("a listing repeats itself")
+            raise malformed_response_error("a listing repeats itself")
         self._previous, self._empty = last, 0
         self._pages += 1
         if self._pages.bit_count() == 1:

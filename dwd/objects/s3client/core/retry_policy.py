@@ -39,7 +39,7 @@ class AdaptiveThrottle:
 
     def wait_seconds(self, now: float) -> float:
         """Returns how long the next request must wait."""
-        return backoff.jittered(self._until - now, self._rng) if self._until > now else 0.0
+        return backoff.add_jitter(self._until - now, self._rng) if self._until > now else 0.0
 
     def record_failure(self, error: DwError, now: float, *, wanted_seconds: float = 0.0) -> None:
         """Records a failure. `wanted_seconds` is the server's Retry-After."""
@@ -48,7 +48,7 @@ class AdaptiveThrottle:
         if error.fields.get("s3_code") == "SlowDownRead":
             return  # MinIO returns this for one damaged object, which must not delay the others
         if now >= self._until:  # failures of concurrent requests double the pause only once
-            self._pause = backoff.doubled(self._pause, PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX)
+            self._pause = backoff.double_pause(self._pause, PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX)
         self._until = max(self._until, now + max(self._pause, min(wanted_seconds, WANTED_SECONDS_MAX)))
 
     def record_success(self) -> None:

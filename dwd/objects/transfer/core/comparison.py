@@ -79,7 +79,7 @@ def _parse_mtime_ms(seconds: str) -> int:
     return 1_000 * (parse_number(whole) or 0) + (parse_number(fraction[:3].ljust(3, "0")) or 0)
 
 
-def copied_headers(source: RemoteObject, *, modified_unix_ms: int) -> ObjectHeaders:
+def build_copy_headers(source: RemoteObject, *, modified_unix_ms: int) -> ObjectHeaders:
     """Returns the headers for a copy: the source's headers, with its ETag and modification time as user metadata.
 
     An addition that exceeds the metadata size limit is left out. The ETag takes priority over the time.

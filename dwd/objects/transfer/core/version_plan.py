@@ -50,7 +50,7 @@ def plan_key(source: Sequence[ListedVersion], target: Sequence[ObjectRow]) -> li
     return planned[::-1]
 
 
-def deleted_at_source(source: Sequence[ListedVersion], target: Sequence[ObjectRow]) -> list[ObjectRow]:
+def find_deleted_at_source(source: Sequence[ListedVersion], target: Sequence[ObjectRow]) -> list[ObjectRow]:
     """Returns the imported versions that the source no longer has, the oldest first."""
     source_ids = {listed.version for listed in source}
     imported = ((row, origin_of(row.headers, row.modified)) for row in reversed(target))

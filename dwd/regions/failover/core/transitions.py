@@ -46,7 +46,7 @@ def begin(charter: FederationConfig, record: Failover) -> FederationConfig:
     return _store_record(_update_regions(charter, replace(source, state=RegionState.DRAINING)), record)
 
 
-def switch(charter: FederationConfig, name: str) -> FederationConfig:
+def switch_clients(charter: FederationConfig, name: str) -> FederationConfig:
     """Redirects clients to the target, which must have all of the source's writes. Raises Conflict."""
     record = require_not_canceled(charter, name)
     if record.outcome is Outcome.DONE:

@@ -11,7 +11,7 @@ from dwd.base.regions import Federation, FederationConfig, Invitation, Region, R
 from dwd.base.strong_buckets import PactState
 from dwd.base.validation.fields import Refusal, TextField, declare
 from dwd.base.validation.names import LABEL, NAME
-from dwd.base.validation.rules import length, pattern_rule
+from dwd.base.validation.rules import length_rule, pattern_rule
 
 MEMBERS_MAX = 32
 INVITATIONS_MAX = 32
@@ -28,7 +28,7 @@ ENDPOINT = declare(
     TextField(
         name="region.endpoint",
         about="The address at which other regions reach a region.",
-        rules=(length(3, 255), pattern_rule("host:port", r"([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\]):[1-9][0-9]{0,4}")),
+        rules=(length_rule(3, 255), pattern_rule("host:port", r"([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\]):[1-9][0-9]{0,4}")),
         refusal=Refusal(code="federation.endpoint"),
     )
 )
@@ -37,7 +37,7 @@ S3_URL = declare(
         name="region.s3_url",
         about="The S3 endpoint for the clients of a region.",
         rules=(
-            length(8, 255),
+            length_rule(8, 255),
             pattern_rule("http[s]://host[:port]", r"https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?"),
         ),
         refusal=Refusal(code="federation.s3_url"),
@@ -134,7 +134,7 @@ def secede(federation: Federation) -> FederationConfig:
     the IDs of stored writes contain them.
     """
     own, charter = federation.own, federation.charter
-    if not federation.others():
+    if not federation.other_regions():
         return charter
     if own.witness:
         raise Conflict("federation.witness", "a witness has no data to serve", hint="stop it after it has been removed")

@@ -26,7 +26,7 @@ from dwd.base.numbers import parse_number
 from dwd.base.regions import Federation, Region
 from dwd.base.units import KIB, MIB
 from dwd.meta.codec import decode_value, encode_value, reply_type_of
-from dwd.net.http.egress import ANYWHERE, permitted_addresses
+from dwd.net.http.egress import ANYWHERE, resolve_permitted
 from dwd.net.pki.credentials import Credential
 from dwd.net.pki.peers import NODE_DOMAIN
 from dwd.net.pki.tokens import JoinToken
@@ -127,7 +127,9 @@ class GrpcLinks:
         federation = self._federation()
         if federation is None:
             return
-        wanted = {(peer.authorities, address) for peer in federation.others() for address in self._addresses(peer)}
+        wanted = {
+            (peer.authorities, address) for peer in federation.other_regions() for address in self._addresses(peer)
+        }
         self._retire_channels([key for key in self._channels if key[:2] not in wanted])
         self._avoided_until.clear()
         if self._server is not None:
@@ -177,7 +179,7 @@ class GrpcLinks:
             first_failure = first_failure or f"{address}: {reason}"
         raise _unreachable_error(region, first_failure)
 
-    def serve_applications(self, handler: Callable[[str, Application], Awaitable[CharterNews]]) -> None:
+    def serve_join_requests(self, handler: Callable[[str, Application], Awaitable[CharterNews]]) -> None:
         """Registers the handler for join requests. It receives the ID of the caller's join token."""
 
         async def handle_join_request(request: bytes, context: grpc.aio.ServicerContext[Any, Any]) -> bytes:
@@ -351,7 +353,7 @@ async def _check_dial_target(address: str, seconds: float) -> str:
     host, _, port = address.rpartition(":")
     try:
         async with asyncio.timeout(seconds):
-            await permitted_addresses(host.strip("[]"), parse_number(port) or 0, ANYWHERE)
+            await resolve_permitted(host.strip("[]"), parse_number(port) or 0, ANYWHERE)
     except (PermissionDenied, Unavailable) as error:
         return error.message
     except TimeoutError:

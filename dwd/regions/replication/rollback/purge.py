@@ -65,16 +65,20 @@ class Purge:
         """Deletes the local versions that the peer has deleted. Raises DwError if the purge must be retried."""
         view, name = self.meta.view, self.row.name
         settings = view.replication(name)
-        if (pact := view.strong_config(name)) and pact.state is not PactState.OPENING and settings.holds(self.peer):
+        if (
+            (pact := view.strong_config(name))
+            and pact.state is not PactState.OPENING
+            and settings.is_stored_in(self.peer)
+        ):
             await self._with_voter(pact).withdraw_unvoted(pact)
-        if not (settings.holds(self.own) and settings.holds_all(self.peer)):
+        if not (settings.is_stored_in(self.own) and settings.is_full_replica(self.peer)):
             return
         try:
             await self._fetch_peer_states(())
             await self._compare_and_purge()
         except Conflict as error:
             if error.code == BUCKET_GONE:  # only this peer's word counts: another may have deleted it while empty
-                async for page in Trees(self.meta, self.clock).pages(self.peer, name, self.identity):
+                async for page in Trees(self.meta, self.clock).iter_entry_pages(self.peer, name, self.identity):
                     await self._delete([entry for entry in page if self._was_delivered(entry)])
             elif error.code != NOT_WHOLE:
                 raise
@@ -88,7 +92,7 @@ class Purge:
         if await self._has_initial_data(pact):
             return
         await trees.nodes(name, self.identity)  # raises until every version has its entry
-        async for page in trees.pages(self.peer, name, self.identity):
+        async for page in trees.iter_entry_pages(self.peer, name, self.identity):
             if copies := await self._find_unvoted(page):
                 if any(copy.lost_to for copy in copies):
                     text = (

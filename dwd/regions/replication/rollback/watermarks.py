@@ -31,7 +31,7 @@ from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.records import Records
 from dwd.objects.old_disks import BEHIND, old_disks_error
 from dwd.regions.membership.ports import UNKNOWN_METHOD, Ask, Audience, Links
-from dwd.regions.replication.lag import backlogs
+from dwd.regions.replication.lag import read_backlogs
 from dwd.regions.replication.object_replicator import LOCAL_SECONDS
 from dwd.runtime.concurrency import for_each_concurrent
 
@@ -142,7 +142,7 @@ class Watermarks:
             peer: by_cluster[peer.cluster] for peer in self._require_federation().peers() if peer.cluster in by_cluster
         }
 
-    def removed_while_behind(self) -> dict[Region, Behind]:
+    def find_removed_peers_ahead(self) -> dict[Region, Behind]:
         """Returns the peers that were removed before this region had caught up with them."""
         members = {peer.cluster for peer in self.peers_ahead()}
         states = {row.name: row.value for row in self._behind.read_local(self._meta.view) if row.name not in members}
@@ -197,7 +197,7 @@ class Watermarks:
             except DwError:
                 await asyncio.sleep(RETRY_SECONDS)
             else:
-                await self.note_stop()
+                await self.record_stop_time()
                 await self._check_all()
                 done.set()
         self._started_alone = True
@@ -233,22 +233,24 @@ class Watermarks:
         """Sends the next watermark to the peer, unless the disks are stale."""
         if await self.check(peer, deadline=self._clock.monotonic() + ASK_SECONDS) is not None:
             return
-        watermark = await self.note_uptime(peer, step=1)
+        watermark = await self.record_uptime(peer, step=1)
         oldest = [
-            lag.oldest for lag in await backlogs(self._meta, deadline=self._new_deadline()) if lag.region == peer.number
+            lag.oldest
+            for lag in await read_backlogs(self._meta, deadline=self._new_deadline())
+            if lag.region == peer.number
         ]
         delivered = Stamp(min([stamp_of(watermark.uptimes[-1].until_unix_ms), *oldest]) - 1)
         await self._ask(peer, replace(watermark, delivered=delivered), self._new_deadline())
 
-    async def note_stop(self) -> None:
+    async def record_stop_time(self) -> None:
         """Records when this node's replicas last stopped. After a power loss, only their logs show that."""
         if (stopped_unix_ms := self._meta.stopped_unix_ms()) != self._noted_stop_unix_ms:
             with suppress(DwError):  # a control group that takes no writes must not hold reads up
                 for peer in self._peers():
-                    await self.note_uptime(peer)
+                    await self.record_uptime(peer)
                 self._noted_stop_unix_ms = stopped_unix_ms
 
-    async def note_uptime(self, peer: Region, *, step: int = 0) -> Watermark:
+    async def record_uptime(self, peer: Region, *, step: int = 0) -> Watermark:
         """Records that the region has run since this node started, and adds `step` to the watermark's counter."""
         uptime = Uptime(from_unix_ms=self._started_unix_ms, until_unix_ms=self._clock.unix_ms())
         stopped_unix_ms = self._meta.stopped_unix_ms()
@@ -259,7 +261,7 @@ class Watermarks:
 
         return await self._sent_watermarks.update(self._record_key(peer), change)
 
-    async def note_purged(self, peer: Region, heard: Watermark) -> None:
+    async def record_purge_done(self, peer: Region, heard: Watermark) -> None:
         """Records that the purge is done, and moves the watermark's counter past the highest value that the peer has
         seen.
 

@@ -27,7 +27,7 @@ from dwd.regions.replication.anti_entropy import AntiEntropy, SyncCheck
 from dwd.regions.replication.object_replicator import LOCAL_SECONDS
 from dwd.regions.replication.rollback.purge import Purge
 from dwd.regions.replication.rollback.watermarks import ASK_SECONDS, Behind, Watermark, Watermarks
-from dwd.regions.replication.shard_config import readable_replication, shares_of
+from dwd.regions.replication.shard_config import read_replication_states, try_get_replication
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.worker import Progress
 
@@ -81,13 +81,13 @@ class RollbackWatch:
 
     async def work(self) -> Progress:
         """Runs one step per peer. Raises errors that block catching up, and ignores failures to send a watermark."""
-        await self._watermarks.note_stop()
+        await self._watermarks.record_stop_time()
         federation = self._meta.view.federation()
         storing = federation is not None and not federation.own.witness
         if federation is None or not storing or not self._meta.leads(CONTROL_GROUP):
             self._peers.clear()
             return Progress.IDLE
-        for removed, unfinished in self._watermarks.removed_while_behind().items():
+        for removed, unfinished in self._watermarks.find_removed_peers_ahead().items():
             await self._abandon_catch_up(removed, unfinished, "removed")
         behind, failures = self._watermarks.peers_ahead(), list[DwError]()
 
@@ -127,7 +127,7 @@ class RollbackWatch:
                 await self._watermarks.advance(peer)
             except DwError:
                 if written:
-                    await self._watermarks.note_uptime(peer)
+                    await self._watermarks.record_uptime(peer)
                 raise
             state.is_due = False
 
@@ -135,7 +135,7 @@ class RollbackWatch:
         """Returns a number that changes whenever the shard's objects change."""
         if position := self._meta.position(group):
             return position
-        shares = await shares_of(self._meta, group, deadline=self._clock.monotonic() + LOCAL_SECONDS)
+        shares = await read_replication_states(self._meta, group, deadline=self._clock.monotonic() + LOCAL_SECONDS)
         return sum(share.head for share in shares.values())
 
     async def _catch_up(self, own: Region, peer: Region, behind: Behind, state: _PeerState) -> None:
@@ -149,7 +149,7 @@ class RollbackWatch:
         if evidence is not None or not behind.purged:
             if evidence is not None and not evidence.behind:  # of two regions on old disks, neither knows better
                 await self._purge(own, peer, evidence.heard, state)
-            await self._watermarks.note_purged(peer, Watermark() if evidence is None else evidence.heard)
+            await self._watermarks.record_purge_done(peer, Watermark() if evidence is None else evidence.heard)
         elif await self._is_caught_up(own, peer, state):
             await self._finish_catch_up(peer, f"This region has caught up with region {peer.name}")
 
@@ -159,7 +159,7 @@ class RollbackWatch:
         view, clashing = self._meta.view, await self._accounts.find_name_clashes()
         for row in view.buckets():
             identity = view.shared_bucket_id(row.name)
-            if (row.name, identity) in state.purged or readable_replication(view, row.name) is None:
+            if (row.name, identity) in state.purged or try_get_replication(view, row.name) is None:
                 continue
             purge = Purge(
                 meta=self._meta,

@@ -12,7 +12,7 @@ from dwd.base.strong_buckets import COPIES, PACTS_MAX, Pact, PactState, strong_c
 
 def build_config(charter: FederationConfig, bucket: str, identity: int, settings: Replication) -> Pact:
     """Returns the strong config for the next revision. A witness votes only to make the number of voters odd."""
-    holders = tuple(region.number for region in charter.members() if settings.holds(region))
+    holders = tuple(region.number for region in charter.members() if settings.is_stored_in(region))
     witnesses = tuple(region.number for region in charter.members() if region.witness)
     tiebreaker = witnesses[: 1 - len(holders) % 2]
     return Pact(bucket=bucket, identity=identity, era=charter.revision + 1, holders=holders, witnesses=tiebreaker)

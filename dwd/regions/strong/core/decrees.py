@@ -61,7 +61,7 @@ def is_chosen(majority: Sequence[KeyVote]) -> bool:
 
 def apply_proposal(decree: Decree, motion: Motion) -> Decree:
     """Returns the value after deciding the proposal. A rejection is recorded too, so the draft can be discarded."""
-    if decree.is_done_with(motion.draft):
+    if decree.is_decided_or_expired(motion.draft):
         return decree
     outcome = evaluate_proposal(decree, motion)
     verdicts = (*decree.verdicts, DraftVerdict(draft=motion.draft, fate=outcome))

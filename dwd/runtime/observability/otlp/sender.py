@@ -20,7 +20,7 @@ from opentelemetry.sdk.metrics.export import MetricExportResult, MetricsData
 from opentelemetry.sdk.trace.export import SpanExportResult
 
 from dwd.base.units import KIB, MIB
-from dwd.runtime.observability.otlp.spans import spans_of
+from dwd.runtime.observability.otlp.spans import decode_spans
 from dwd.runtime.observability.sampling import EXPORTS, Kept
 
 QUEUE_BYTES_MAX = 2 * MIB
@@ -120,7 +120,7 @@ class Sender:
         return bool(batch) or reading is not None
 
     def _export_traces(self, batch: list[Kept]) -> bool:
-        spans = [span for trace in batch for span in spans_of(trace, self._node, self._names)]
+        spans = [span for trace in batch for span in decode_spans(trace, self._node, self._names)]
         return self._spans.export(spans) is SpanExportResult.SUCCESS
 
     def _export(self, signal: str, export: Callable[[], bool]) -> None:

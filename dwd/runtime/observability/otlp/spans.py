@@ -44,7 +44,7 @@ def resource_of(node: str) -> Resource:
     return Resource({"service.name": "dwd", "service.instance.id": node})
 
 
-def spans_of(kept: Kept, node: str, names: Mapping[int, str]) -> list[ReadableSpan]:
+def decode_spans(kept: Kept, node: str, names: Mapping[int, str]) -> list[ReadableSpan]:
     """Decodes a trace into spans, the root first.
 
     `node` is the name of the node that answered the client. `names` maps the IDs of other nodes to their names.

@@ -26,10 +26,10 @@ from dwd.base.work import finish
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import BucketRules, Request, decide
 from dwd.objects.access.document import read_policy
-from dwd.objects.access.facts import RequestFacts, context_of
+from dwd.objects.access.facts import RequestFacts, build_condition_context
 from dwd.objects.access.principals import Principal
 from dwd.objects.access.public import is_public_policy
-from dwd.objects.core.lifecycle_actions import VersionFacts, expiry
+from dwd.objects.core.lifecycle_actions import VersionFacts, find_expiration
 from dwd.objects.core.lifecycle_rules import Rules
 from dwd.objects.encryption import NOT_ENCRYPTED
 
@@ -54,7 +54,7 @@ def _write_lifecycle(rules: Any) -> bytes:
 
 def _expire(rules: Any) -> dict[str, str]:
     version = VersionFacts(key="logs/a", size=9, written_ms=1_700_000_000_000, tags={"class": "low"})
-    return lifecycle.expiry_headers(expiry(Rules(rules=rules), version))
+    return lifecycle.expiry_headers(find_expiration(Rules(rules=rules), version))
 
 
 def _share(rules: Any) -> dict[str, str] | None:
@@ -66,7 +66,7 @@ def _judge(policy: Any) -> None:
     rules = BucketRules(owner="alice", policy=policy, policy_is_public=is_public_policy(policy))
     for user, action, key in (("bob", Action.GET_OBJECT, "bob/k"), ("bob", Action.LIST_BUCKET, None), ("", *_PUT)):
         principal = Principal(user=user)
-        context = context_of(facts, principal, "alice")
+        context = build_condition_context(facts, principal, "alice")
         decide(Request(action=action, principal=principal, context=context, bucket="bkt", key=key), rules)
 
 
@@ -124,7 +124,9 @@ DOCUMENTS = (
     Document(resource="delete", example=_BATCH, read=read_batch),
     Document(resource="uploadId", example=_PARTS, read=read_completion, of_object=True),
     Document(resource="object-lock", example=_LOCK, read=object_lock.read_rule, write=object_lock.rule_document),
-    Document(resource="logging", example=_LOGGING, read=access_lines.read_target, write=access_lines.target_document),
+    Document(
+        resource="logging", example=_LOGGING, read=access_lines.read_target, write=access_lines.render_logging_status
+    ),
     Document(
         resource="encryption",
         example=_ENCRYPTION,

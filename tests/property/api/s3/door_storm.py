@@ -12,7 +12,7 @@ from pathlib import Path
 from lxml import etree
 
 from dwd.api.s3.core.head import parse_head
-from dwd.api.s3.core.sigv4 import Claim, canonical_tail
+from dwd.api.s3.core.sigv4 import Claim, build_canonical_tail
 from dwd.base.errors import InvalidArgument
 from dwd.meta.core.control.commands import CreateUser
 from dwd.objects.s3protocol.dates import format_sigv4_date
@@ -106,7 +106,7 @@ def _signed(method: str, target: str, headers: dict[str, str], length: int) -> b
         presigned=False,
     )
     head = parse_head(method, target, said)
-    request = f"{method}\n{encode(decode(head.raw_path), keep='/')}\n{canonical_tail(head, claim)}"
+    request = f"{method}\n{encode(decode(head.raw_path), keep='/')}\n{build_canonical_tail(head, claim)}"
     made = signature(
         signing_key(SECRET_KEY, claim.date, claim.region), string_to_sign(request, stamp=stamp, scope=claim.scope)
     )

@@ -8,7 +8,7 @@ from typing import Any
 from dwd.api.s3.core import conditions, copy_source, encryption, object_lock, parameters, uploads
 from dwd.api.s3.core.access_lists import read_acl_headers
 from dwd.api.s3.core.attributes import read_attributes_query
-from dwd.api.s3.core.bucket_access import ownership_of_headers
+from dwd.api.s3.core.bucket_access import read_ownership_header
 from dwd.api.s3.core.head import RequestHead, parse_head
 from dwd.api.s3.core.listing import read_buckets_query, read_list_query
 from dwd.api.s3.core.object_headers import read_object_headers, reject_unsupported_headers, response_overrides
@@ -18,7 +18,7 @@ from dwd.api.s3.core.routing import route
 from dwd.api.s3.core.sigv2 import is_query_signed, read_query_claim, verify_query
 from dwd.api.s3.core.sigv4 import read_claim, verify
 from dwd.api.s3.core.storage_classes import parse_storage_class
-from dwd.api.s3.core.tagging import header_tags
+from dwd.api.s3.core.tagging import parse_tagging_header
 from dwd.api.s3.core.versions import read_versions_query
 from dwd.objects.s3protocol.signing import UNSIGNED_PAYLOAD
 from tests.property.api.s3.documents import DOCUMENTS
@@ -126,10 +126,10 @@ READERS: tuple[Callable[[RequestHead], Any], ...] = (
     lambda head: read_versions_query("bkt", head.query),
     lambda head: uploads.read_uploads_query(head.query),
     lambda head: read_buckets_query(head.query, "us-east-1"),
-    lambda head: parameters.part_number(head.query.get("partNumber", "")),
+    lambda head: parameters.parse_part_number(head.query.get("partNumber", "")),
     lambda head: response_overrides(head.query),
     lambda head: plan_payload(head.headers, head.headers.get("x-amz-content-sha256", "")),
-    lambda head: encryption.wanted_encryption(head.headers, secure=True),
+    lambda head: encryption.parse_encryption_headers(head.headers, secure=True),
     lambda head: copy_source.read_copy_source(head.headers, secure=True),
     lambda head: conditions.parse_delete_condition(head.headers, version="v"),
     lambda head: object_lock.parse_lock_headers(head.headers, 0),
@@ -142,15 +142,15 @@ READERS: tuple[Callable[[RequestHead], Any], ...] = (
             reject_unsupported_headers,
             read_acl_headers,
             read_attributes_query,
-            ownership_of_headers,
+            read_ownership_header,
             parse_storage_class,
-            header_tags,
+            parse_tagging_header,
             conditions.read_conditions,
             conditions.parse_write_condition,
             copy_source.replaces_metadata,
-            parameters.object_size,
-            uploads.upload_checksum,
-            uploads.completion_checksum,
+            parameters.parse_object_size,
+            uploads.parse_upload_checksum,
+            uploads.parse_completion_checksum,
         )
     ),
 )

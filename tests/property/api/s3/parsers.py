@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import fields, is_dataclass
 
 from dwd.api.s3.core.chunked import ChunkData, ChunkedDecoder
-from dwd.api.s3.core.forms import Form, FormReader, boundary_of
+from dwd.api.s3.core.forms import Form, FormReader, parse_boundary
 from dwd.api.s3.core.head import check_headers
 from dwd.api.s3.core.post_policy import check_policy, read_form_claim, verify_form
 from dwd.base.errors import DwError, InvalidArgument
@@ -104,7 +104,7 @@ def _decoded(pieces: list[bytes], *, signed: bool) -> tuple[bytes, list[str], di
 
 def _read_form(garbler: Garbler) -> None:
     with suppress(DwError):
-        boundary_of(garbler.text('multipart/form-data; boundary="XyZ"'))
+        parse_boundary(garbler.text('multipart/form-data; boundary="XyZ"'))
     data = garbler.garbled(form({**_FIELDS, "policy": _POLICY}, b"content"))
     found = [_taken_apart(pieces) for pieces in ([data], garbler.cut(data))]
     assert found[0] == found[1]

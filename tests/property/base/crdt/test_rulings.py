@@ -71,7 +71,7 @@ class Story:
         rows = self._shards[region].reader.run_in_transaction(
             lambda reader: list(reader.rows(_OF_KEY, (leaf_of(key), key))), index_min=LogIndex(0)
         )
-        return {entry.slot.name: entry for entry in map(entries.entry_of, rows)}
+        return {entry.slot.name: entry for entry in map(entries.decode_entry, rows)}
 
     def comes_to_rest(self) -> bool:
         moves = (sum(self._deliver(*way) for way in WAYS) + self._rule(REGIONS[0]) for _ in range(ROUNDS_MAX))

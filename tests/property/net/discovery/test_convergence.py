@@ -30,7 +30,7 @@ def test_hints_stay_bounded_and_never_go_back(told: list[Hint | dict[NodeId, str
     for event in told:
         before = {hint.node: hint for hint in hints.list_hints()}
         if isinstance(event, Hint):
-            hints.learn(event)
+            hints.record_announcement(event)
         elif isinstance(event, dict):
             members = event
             hints.set_committed(event)
@@ -50,7 +50,7 @@ def test_the_order_of_words_does_not_matter(told: list[Hint]) -> None:
     hints = Hints(OWN)
     hints.set_committed({OWN: "own:1", NodeId(2): "h9:1"})
     for word in told:
-        hints.learn(word)
+        hints.record_announcement(word)
     assert hints.address(NodeId(2)) == "h2:1"
 
 

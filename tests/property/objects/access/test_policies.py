@@ -16,7 +16,7 @@ from dwd.base.work import finish
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import BucketRules, Reason, Request, decide
 from dwd.objects.access.document import read_policy
-from dwd.objects.access.facts import NO_FACTS, context_of
+from dwd.objects.access.facts import NO_FACTS, build_condition_context
 from dwd.objects.access.policy import Policy
 from dwd.objects.access.principals import ANONYMOUS, Principal
 
@@ -75,7 +75,13 @@ def policy(*given: object) -> Policy:
 
 
 def ask(rules: BucketRules, who: Principal, action: Action, key: str | None) -> Request:
-    return Request(action=action, principal=who, context=context_of(NO_FACTS, who, rules.owner), bucket="data", key=key)
+    return Request(
+        action=action,
+        principal=who,
+        context=build_condition_context(NO_FACTS, who, rules.owner),
+        bucket="data",
+        key=key,
+    )
 
 
 @pytest.mark.slow

@@ -11,7 +11,7 @@ import pytest
 from dwd.api.admin.rpc.events import KINDS
 from dwd.base.errors import InvalidArgument
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
-from dwd.features.alerting.core.typed_matchers import checked_matchers
+from dwd.features.alerting.core.typed_matchers import parse_alert_matchers
 from dwd.features.alerting.rules.table import all_rules
 from dwd.features.audit.api.servicer import OWN_ACTIONS, AuditFilters
 from dwd.features.audit.recording.core.queries import Page, Query
@@ -57,7 +57,7 @@ async def test_audit_filter_is_refused_when_it_can_match_nothing(typed: str) -> 
 
 
 def test_matchers_are_spelled_as_alerts_are() -> None:
-    found = checked_matchers(["alertname=nodedown", 'Severity="Warning"', "node=~N*"], BY_NAME)
+    found = parse_alert_matchers(["alertname=nodedown", 'Severity="Warning"', "node=~N*"], BY_NAME)
     assert list(map(str, found)) == ["rule=NodeDown", "severity=warning", "node=~n*"]
 
 
@@ -67,13 +67,13 @@ def test_matchers_are_spelled_as_alerts_are() -> None:
 )
 def test_matchers_are_refused_when_no_alert_can_fit(typed: str) -> None:
     with pytest.raises(InvalidArgument, match=r"alert\.matcher"):
-        checked_matchers(typed.split(), BY_NAME)
+        parse_alert_matchers(typed.split(), BY_NAME)
 
 
 @pytest.mark.parametrize("typed", ["rule!=NodeDwn", "alertname!=NodeDwn", "severity!=critcal"])
 def test_matcher_is_refused_when_it_excludes_a_mistyped_name(typed: str) -> None:
     with pytest.raises(InvalidArgument, match=r"alert\.matcher"):
-        checked_matchers([typed], BY_NAME)
+        parse_alert_matchers([typed], BY_NAME)
 
 
 @pytest.mark.parametrize(
@@ -91,7 +91,7 @@ def test_matcher_is_refused_when_it_excludes_a_mistyped_name(typed: str) -> None
     ],
 )
 def test_matcher_is_kept_when_alerts_can_fit(typed: str) -> None:
-    assert list(map(str, checked_matchers([typed], BY_NAME))) == [typed]
+    assert list(map(str, parse_alert_matchers([typed], BY_NAME))) == [typed]
 
 
 @pytest.mark.slow

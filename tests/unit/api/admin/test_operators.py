@@ -253,9 +253,9 @@ def test_alarm_says_which_certificate_ends_soon(life: int, left: int, told: str)
     ends = now + left * DAY_MS
     known = row("ann", expires_unix_ms=ends)
     known = replace(known, changed=Stamp(stamp_of(ends - life * DAY_MS)))
-    found = operators.operator_alarms([known], now)
+    found = operators.list_operator_warnings([known], now)
     assert (told in found[0]) if told else not found
-    assert not operators.operator_alarms([replace(known, standing=Standing.DISABLED)], now)
+    assert not operators.list_operator_warnings([replace(known, standing=Standing.DISABLED)], now)
     assert operators.state_of(known, now) == ("expired" if left < 0 else "active")
 
 

@@ -91,7 +91,7 @@ def status(number: int, *, leader: int = 1, **changed: Any) -> Any:
 
 async def asked(admins: AdminCluster, *groups: int) -> Any:
     context = admins.nodes[1].context
-    return await raft_status.raft_status(context, frozenset(GroupId(g) for g in groups), local=False)
+    return await raft_status.fetch_raft_status(context, frozenset(GroupId(g) for g in groups), local=False)
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from dwd.api.admin.rpc.redundancy import BucketRedundancy, bucket_redundancy
+from dwd.api.admin.rpc.redundancy import BucketRedundancy, count_bucket_redundancy
 from dwd.base.errors import NotFound, Unavailable
 from dwd.base.ids import DeviceId, GroupId, LayoutEpoch, NodeId
 from dwd.base.policy import Policy
@@ -60,7 +60,7 @@ async def asked(rows: Mapping[GroupId, HoldingsAnswer | None], *said: Survival, 
     context: Any = SimpleNamespace(
         meta=Answers(rows), topology=SimpleNamespace(layout=lambda: LAYOUT), deadline=lambda: 1e9
     )
-    return await bucket_redundancy(context, bucket, said, silent=("n3",))
+    return await count_bucket_redundancy(context, bucket, said, silent=("n3",))
 
 
 ROWS = {ONE: counted(rs_4_2=10, rs_4_2__1=2), TWO: counted(rs_3_2=4, replica_2=1)}

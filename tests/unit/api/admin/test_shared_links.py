@@ -44,7 +44,7 @@ async def test_only_the_revoked_link_is_refused(tmp_path: Path) -> None:
         try:
             assert await statuses() == [200, 200]
             context = SimpleNamespace(meta=meta, clock=CLOCK, deadline=lambda *_: soon())
-            await browsing.revoke(context, browsing.id_of(links[0]), by="op")
+            await browsing.revoke(context, browsing.link_id_of_url(links[0]), by="op")
             assert await statuses() == [403, 200]
         finally:
             await server.stop(0.1)

@@ -21,7 +21,7 @@ from dwd.meta.core.control.job_rows import JobPlan, JobWish, plan_hash
 from dwd.meta.core.control.rows import Role, ScopeAccess, TokenRole, TokenScope
 from dwd.meta.core.versions import OLDEST
 from dwd.meta.jobs.store import JobStore
-from dwd.net.keys.api_tokens import id_of, matches_token_digest
+from dwd.net.keys.api_tokens import matches_token_digest, parse_token_id
 from dwd.net.pki.peers import Peer, PeerKind
 from dwd.net.rpc.guard import bind_caller
 from dwd.pb.admin.v1 import jobs_pb2 as pb
@@ -51,7 +51,7 @@ async def create(admin: Any, **changes: Any) -> Any:
 async def test_token_acts_as_the_first_administrator_and_only_its_digest_is_kept(admin: Any) -> None:
     row, word = await create(admin, scopes=(PHOTOS,))
     assert (row.role, row.user, row.scopes) == (TokenRole.WRITER, "root", (PHOTOS,))
-    assert id_of(word) == row.token
+    assert parse_token_id(word) == row.token
     assert matches_token_digest(word, row.digest)
     assert not matches_token_digest(word[:-1] + "!", row.digest)
     assert word.removeprefix(row.token) not in repr(row)

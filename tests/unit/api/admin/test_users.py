@@ -45,7 +45,7 @@ async def test_user_is_made_as_asked_for_and_only_once(admin: Any, name: str) ->
     assert (made.user.name, made.user.admin, made.user.standing, made.keys) == (name, True, Standing.ENABLED, ())
     with pytest.raises(AlreadyExists):
         await users.create_user(admin, name, admin=False)
-    assert (await users.user_view(admin, name)).user.admin
+    assert (await users.read_user(admin, name)).user.admin
 
 
 async def test_user_is_disabled_and_enabled_and_left_alone_when_nothing_is_said(admin: Any) -> None:
@@ -57,7 +57,7 @@ async def test_unknown_user_is_not_found(admin: Any) -> None:
     for verb in (
         users.set_user(admin, "nobody", enabled=False),
         users.set_user(admin, "nobody", enabled=None),
-        users.user_view(admin, "nobody"),
+        users.read_user(admin, "nobody"),
         users.delete_user(admin, "nobody"),
         users.create_access_key(admin, "nobody"),
     ):
@@ -112,9 +112,9 @@ async def test_access_key_is_disabled_enabled_and_deleted_once(admin: Any) -> No
 
 async def test_first_admin_is_an_administrator_and_nobody_when_there_is_none(admin: Any) -> None:
     with pytest.raises(NotFound) as caught:
-        await users.first_admin(admin)
+        await users.find_first_admin(admin)
     assert caught.value.code == "user.no_admin"
     await users.create_user(admin, "zoe", admin=True)
     with patch.object(admin.meta, "read", wraps=admin.meta.read) as read:
-        assert await users.first_admin(admin) == "zoe"
+        assert await users.find_first_admin(admin) == "zoe"
     assert read.call_count == 1, "every new bucket would cost one read for each user"

@@ -45,7 +45,9 @@ async def test_part_is_renewed_by_itself_and_for_each_role_apart(rig: Rig) -> No
     for name in ("ann", "eve"):
         session = table.find(table.begin(rig.peer(name), name))
         parts = [(PAGE, replace(PAGE.parts[0], seconds=0.001))]
-        streams.append(live.events(session, rig.site._view(Request(door=Interface.CONSOLE), session, "/ui", {}), parts))
+        streams.append(
+            live.stream_events(session, rig.site._view(Request(door=Interface.CONSOLE), session, "/ui", {}), parts)
+        )
         sent.append(b"")
         async with asyncio.timeout(30):
             while b" 2\n" not in sent[-1]:

@@ -54,7 +54,9 @@ class SigningIn(Provider):
         asked = URL(await client.authorization_url(through, "verifier", "back")).query
         assert ("max_age" in asked, "verifier" in asked.values()) == (self.is_strict, False)
         self.changes = {"nonce": asked["nonce"], **changes}
-        return await client.redeem(through, cookie, "back", {"state": asked["state"], "code": "c", **(answer or {})})
+        return await client.redeem_code(
+            through, cookie, "back", {"state": asked["state"], "code": "c", **(answer or {})}
+        )
 
 
 @pytest.fixture

@@ -33,7 +33,7 @@ from dwd.api.console.pages import (
     shards,
     users,
 )
-from dwd.api.console.pages.downloads import attachment, download
+from dwd.api.console.pages.downloads import attachment_headers, download
 from dwd.api.console.pages.lists import ROWS
 from dwd.api.console.rendering import Renderer
 from dwd.api.console.rpc.api import Api, Fields
@@ -244,7 +244,7 @@ def test_sides_are_compared_by_line_unless_one_is_binary() -> None:
     ],
 )
 def test_name_of_a_download_is_harmless(key: str, names: str) -> None:
-    assert attachment(key)["Content-Disposition"] == f"attachment; filename={names}"
+    assert attachment_headers(key)["Content-Disposition"] == f"attachment; filename={names}"
 
 
 async def test_download_reads_one_chunk_ahead_and_stops_with_its_reader() -> None:

@@ -41,7 +41,7 @@ def stream(reply: Reply) -> AsyncGenerator[Buffer | list[Buffer], None]:
 
 
 async def scrape(scrapes: Scrapes) -> bytes:
-    reply = await scrapes.reply(Form.PROMETHEUS, gzip=False)
+    reply = await scrapes.build_reply(Form.PROMETHEUS, gzip=False)
     text = b"".join([piece async for piece in stream(reply) if isinstance(piece, bytes)])
     assert len(text) == reply.length
     return text
@@ -104,7 +104,7 @@ async def test_scrapers_share_a_text_but_none_gets_one_that_was_begun_before_it_
 async def test_oldest_reader_is_cut_off_and_the_next_served_when_scrapes_never_end() -> None:
     scrapes, stalled = Scrapes(), []
     for _ in range(SENT_MAX):
-        stalled.append(stream(await scrapes.reply(Form.PROMETHEUS, gzip=False)))
+        stalled.append(stream(await scrapes.build_reply(Form.PROMETHEUS, gzip=False)))
         await anext(stalled[-1])
     for _ in range(3):
         assert await scrape(scrapes)

@@ -6,11 +6,11 @@ import pytest
 
 from dwd.api.s3.core.encryption import (
     bucket_encryption_document,
-    customer_key,
     encryption_headers,
+    parse_customer_key,
+    parse_encryption_headers,
     read_bucket_encryption,
     reject_sse_headers,
-    wanted_encryption,
 )
 from dwd.base.errors import InvalidArgument
 from dwd.base.work import finish
@@ -35,7 +35,7 @@ CLUSTER = Encryption(mode=EncryptionMode.CLUSTER)
     ],
 )
 def test_wishes_are_read(headers: dict[str, str], wanted: Encryption | None) -> None:
-    assert wanted_encryption(headers, secure=True) == wanted
+    assert parse_encryption_headers(headers, secure=True) == wanted
 
 
 @pytest.mark.parametrize(
@@ -54,16 +54,16 @@ def test_wishes_are_read(headers: dict[str, str], wanted: Encryption | None) -> 
 )
 def test_wishes_are_refused_by_name_when_they_cannot_be_obeyed(headers: dict[str, str], code: str) -> None:
     with pytest.raises(InvalidArgument) as caught:
-        wanted_encryption(headers, secure=True)
+        parse_encryption_headers(headers, secure=True)
     assert caught.value.code == code
     assert headers.get(f"{SSE}-customer-key", "\0") not in str(caught.value) + repr(caught.value.fields)
 
 
 def test_a_customers_key_is_refused_when_anybody_on_the_way_could_read_it() -> None:
     with pytest.raises(InvalidArgument, match="secure connection"):
-        customer_key(MINE, secure=False)
-    assert customer_key(MINE, secure=True) == KEY
-    assert KEY.hex() not in repr(wanted_encryption(MINE, secure=True))
+        parse_customer_key(MINE, secure=False)
+    assert parse_customer_key(MINE, secure=True) == KEY
+    assert KEY.hex() not in repr(parse_encryption_headers(MINE, secure=True))
 
 
 def test_a_wish_is_refused_when_nothing_is_stored() -> None:

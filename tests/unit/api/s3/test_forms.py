@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dwd.api.s3.core.forms import FIELDS_BYTES_MAX, Form, FormReader, boundary_of
+from dwd.api.s3.core.forms import FIELDS_BYTES_MAX, Form, FormReader, parse_boundary
 from dwd.api.s3.core.post_policy import SizeRange, check_policy, read_form_claim
 from dwd.base.errors import DwError, InvalidArgument
 from tests.support.fakes.gateway import ACCESS_KEY, SECRET_KEY, gateway
@@ -58,15 +58,15 @@ def test_form_that_is_none_is_refused(data: bytes, code: str | None) -> None:
 def test_form_is_malformed_when_it_ends_without_any_boundary() -> None:
     reader = FormReader(b"XyZ")
     reader.feed(b"nonsense\r\n\r\n" + b"x" * 100)
-    assert reader.missing_file().code == "s3.malformed_form"
+    assert reader.missing_file_error().code == "s3.malformed_form"
 
 
 FOREIGN = "multipart/form-data; boundary=a; é=\udcff"
 
 
 def test_boundary_is_read_quoted_or_bare() -> None:
-    assert boundary_of('multipart/form-data; boundary="a b"') == b"a b"
-    assert boundary_of("multipart/form-data; boundary=ab; charset=utf-8") == b"ab"
+    assert parse_boundary('multipart/form-data; boundary="a b"') == b"a b"
+    assert parse_boundary("multipart/form-data; boundary=ab; charset=utf-8") == b"ab"
     for text in (
         "",
         "text/plain; boundary=a",
@@ -75,7 +75,7 @@ def test_boundary_is_read_quoted_or_bare() -> None:
         FOREIGN,
     ):
         with pytest.raises(InvalidArgument):
-            boundary_of(text)
+            parse_boundary(text)
 
 
 def judged(encoded: str, **fields: str) -> SizeRange | None:
@@ -158,13 +158,13 @@ def test_parameters_are_refused_when_they_would_break_or_stall_their_parser(para
     with pytest.raises(InvalidArgument):
         FormReader(b"b").feed(f"--b\r\nContent-Disposition: form-data; name=file; {parameters}\r\n\r\n".encode())
     with pytest.raises(InvalidArgument):
-        boundary_of(f"multipart/form-data; {parameters}")
+        parse_boundary(f"multipart/form-data; {parameters}")
 
 
 def test_parameter_does_no_harm_when_it_is_both_numbered_and_not() -> None:
     """Some releases of Python fail on it, and later ones pass over it."""
     try:
-        found = boundary_of("multipart/form-data; boundary=b; x*=a; x*0=b")
+        found = parse_boundary("multipart/form-data; boundary=b; x*=a; x*0=b")
     except InvalidArgument as error:
         found = error.code
     assert found in {b"b", "s3.malformed_form"}

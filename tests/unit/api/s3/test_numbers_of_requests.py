@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from dwd.api.s3.core.parameters import page_limit, part_number, whole_number
+from dwd.api.s3.core.parameters import parse_int_parameter, parse_page_limit, parse_part_number
 from dwd.api.s3.core.payload import plan_payload
 from dwd.api.s3.core.ranges import parse_copy_range, parse_range
 from dwd.base.errors import DwError
@@ -41,13 +41,13 @@ def test_copy_range_keeps_its_value_when_long() -> None:
 
 
 def test_query_numbers_count_by_value_when_padded_or_large() -> None:
-    assert part_number("0000000000000000000000042") == 42
-    assert page_limit({"max-keys": "00000000000000000000000000007"}, "max-keys") == 7
+    assert parse_part_number("0000000000000000000000042") == 42
+    assert parse_page_limit({"max-keys": "00000000000000000000000000007"}, "max-keys") == 7
     for text in (HUGE, "10001", "0"):
         with pytest.raises(DwError, match="Part number"):
-            part_number(text)
+            parse_part_number(text)
     with pytest.raises(DwError, match="between 0 and 2147483647"):
-        whole_number({"part-number-marker": HUGE}, "part-number-marker", default=0)
+        parse_int_parameter({"part-number-marker": HUGE}, "part-number-marker", default=0)
 
 
 def test_length_is_too_large_and_not_malformed_when_it_has_many_digits() -> None:

@@ -9,20 +9,20 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dwd.api.s3.core.batch_delete import Outcome, batch_document, read_batch
+from dwd.api.s3.core.batch_delete import Outcome, read_batch, render_delete_result
 from dwd.api.s3.core.conditions import ReadResult, parse_write_condition, read_conditions
 from dwd.api.s3.core.copy_source import read_copy_source, replaces_metadata
 from dwd.api.s3.core.documents import decode_token, encode_token
 from dwd.api.s3.core.head import parse_head
-from dwd.api.s3.core.listing import buckets_document, list_document, read_buckets_query, read_list_query
+from dwd.api.s3.core.listing import buckets_document, read_buckets_query, read_list_query, render_object_listing
 from dwd.api.s3.core.object_headers import read_object_headers, reject_unsupported_headers
 from dwd.api.s3.core.ranges import parse_copy_range, parse_range
 from dwd.api.s3.core.routing import Operation, route
 from dwd.api.s3.core.uploads import (
+    parse_upload_checksum,
     parts_document,
     read_completion,
     read_uploads_query,
-    upload_checksum,
     uploads_document,
 )
 from dwd.base.work import finish
@@ -376,9 +376,9 @@ def test_completion_is_read_when_well_formed() -> None:
 
 def test_upload_checksum_is_read_when_kind_and_type_agree() -> None:
     def asked(kind: str, how: str = "") -> tuple[ChecksumKind | None, bool]:
-        return upload_checksum({"x-amz-checksum-algorithm": kind} | ({"x-amz-checksum-type": how} if how else {}))
+        return parse_upload_checksum({"x-amz-checksum-algorithm": kind} | ({"x-amz-checksum-type": how} if how else {}))
 
-    assert upload_checksum({}) == (None, True)
+    assert parse_upload_checksum({}) == (None, True)
     assert asked("CRC32") == (ChecksumKind.CRC32, True)
     assert asked("crc32", "FULL_OBJECT") == (ChecksumKind.CRC32, False)
     assert asked("CRC64NVME") == (ChecksumKind.CRC64NVME, False)
@@ -407,10 +407,10 @@ def test_answers_are_written_in_pieces() -> None:
     uploads = UploadPage(uploads=(upload,) * count, prefixes=("p",) * count, truncated=True)
     bucket = BucketInfo(name="b", owner="u", created_unix_ms=1, policy=ANY_POLICY)
     for written in (
-        list_document(read_list_query("b", {}, version=2), page, "u"),
+        render_object_listing(read_list_query("b", {}, version=2), page, "u"),
         uploads_document("b", read_uploads_query({}), uploads),
         parts_document(PartPage(upload=upload, parts=(part,) * count, truncated=True), after=0, limit=count),
-        batch_document([Outcome(key="k")] * count, quiet=False),
+        render_delete_result([Outcome(key="k")] * count, quiet=False),
         buckets_document(read_buckets_query({}, "r"), [bucket] * count, "u"),
     ):
         pauses = 0

@@ -18,7 +18,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from dwd.api.s3.core.head import RequestHead, parse_head
-from dwd.api.s3.core.sigv4 import canonical_tail, is_signed, read_claim, verify
+from dwd.api.s3.core.sigv4 import build_canonical_tail, is_signed, read_claim, verify
 from dwd.base.errors import DwError
 from dwd.objects.s3protocol import signing
 from dwd.objects.s3protocol.encoding import encode
@@ -69,7 +69,7 @@ def test_signing_key_is_the_published_one_when_given_the_example() -> None:
     }
     head = parse_head("GET", "/test.txt", headers)
     claim = read_claim(head, now_seconds=NOW_SECONDS, region="us-east-1")
-    canonical = f"GET\n/test.txt\n{canonical_tail(head, claim)}"
+    canonical = f"GET\n/test.txt\n{build_canonical_tail(head, claim)}"
     assert canonical == (
         "GET\n/test.txt\n\nhost:examplebucket.s3.amazonaws.com\nrange:bytes=0-9\n"
         f"x-amz-content-sha256:{EMPTY}\nx-amz-date:20130524T000000Z\n\n"

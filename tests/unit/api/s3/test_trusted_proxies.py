@@ -54,13 +54,13 @@ PROXIES = {
 )
 def test_client_is_the_last_address_that_is_not_trusted(peer: str, forwarded: str, client: str) -> None:
     proxies = TrustedProxies([ip_network("10.0.0.0/24")])
-    assert proxies.client_of(Sender(address=peer), {"x-forwarded-for": forwarded}).address == client
+    assert proxies.resolve_client(Sender(address=peer), {"x-forwarded-for": forwarded}).address == client
 
 
 @pytest.mark.parametrize("scheme", ["http", "https,http"])
 def test_tls_from_the_proxy_does_not_cover_a_client_without_it(scheme: str) -> None:
     peer = Sender(address="10.0.0.1", tls_version="1.3")
-    assert TrustedProxies([ip_network(peer.address)]).client_of(peer, {"x-forwarded-proto": scheme}) == Sender(
+    assert TrustedProxies([ip_network(peer.address)]).resolve_client(peer, {"x-forwarded-proto": scheme}) == Sender(
         address=peer.address
     )
 

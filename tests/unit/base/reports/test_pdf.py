@@ -15,7 +15,7 @@ from pypdf import PdfReader
 
 from dwd.base.errors import Corrupt
 from dwd.base.formats.signed_reports import signature_of, with_signature
-from dwd.base.reports.pdf.bidi import in_visual_order, levels_of
+from dwd.base.reports.pdf.bidi import compute_bidi_levels, in_visual_order
 from dwd.base.reports.pdf.fonts import SystemFonts
 from dwd.base.reports.pdf.typesetting import CODE_POINT_FONT, typeset_lines, width_of
 from dwd.base.reports.pdf_form import as_pdf
@@ -91,7 +91,7 @@ def test_character_that_no_font_has_is_its_code_point(tmp_path: Path, monkeypatc
 )
 def test_hebrew_runs_from_right_to_left(read: str, seen: str) -> None:
     """Capitals stand for Hebrew letters. Brackets are mirrored later."""
-    placed = list(zip(read, levels_of(read.translate(str.maketrans("ABCD", "אבגד"))), strict=True))
+    placed = list(zip(read, compute_bidi_levels(read.translate(str.maketrans("ABCD", "אבגד"))), strict=True))
     assert "".join(one for one, _ in in_visual_order(placed, lambda pair: pair[1])) == seen
 
 

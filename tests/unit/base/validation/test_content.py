@@ -11,7 +11,7 @@ import zipfile
 import pytest
 
 from dwd.base.errors import InvalidArgument
-from dwd.base.validation.media_types import check_allowed, is_allowed, normalize_media_type
+from dwd.base.validation.media_types import is_allowed, normalize_media_type, parse_type_pattern
 from dwd.base.validation.patterns import PATTERN_CHARACTERS_MAX, Pattern
 from dwd.base.validation.sniffing import HEAD_BYTES, is_compatible_type, sniff_content_type
 
@@ -66,10 +66,10 @@ def test_type_is_allowed_by_wildcards(allowed: str, media_type: str, fits: bool)
 
 
 def test_allowed_types_are_checked_when_they_are_named() -> None:
-    assert check_allowed("Image/*") == "image/*"
+    assert parse_type_pattern("Image/*") == "image/*"
     for text in ("", "png", "*", "*/png", "image/*/x", "image/p*", "a/b;c=d", "x" * 300 + "/y"):
         with pytest.raises(InvalidArgument):
-            check_allowed(text)
+            parse_type_pattern(text)
 
 
 DATABASE = sqlite3.connect(":memory:")
@@ -163,4 +163,4 @@ def test_text_is_refused_when_it_is_too_long_for_a_large_pattern() -> None:
     with pytest.raises(InvalidArgument) as caught:
         pattern.occurs_in("a" * 100_000)
     assert caught.value.code == "validation.pattern_text"
-    assert pattern.steps("a" * 1_000) > 1_000
+    assert pattern.estimate_steps("a" * 1_000) > 1_000

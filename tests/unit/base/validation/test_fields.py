@@ -17,13 +17,13 @@ from dwd.base.validation.fields import (
     get_declared_field,
     list_declared_fields,
 )
-from dwd.base.validation.rules import NO_CONTROLS, ONE_LINE, UTF8, length, utf8_bytes
+from dwd.base.validation.rules import NO_CONTROLS, ONE_LINE, UTF8, byte_length_rule, length_rule
 from dwd.node.config.fields import declare_settings
 
 COLOUR = TextField(
     name="test.colour",
     about="A colour.",
-    rules=(length(2, 5), NO_CONTROLS),
+    rules=(length_rule(2, 5), NO_CONTROLS),
     refusal=Refusal(code="test.colour", message="No such colour.", facts={"argument": "c"}, repeats_as="given"),
     refusals={"length": Refusal(code="test.length")},
 )
@@ -55,7 +55,7 @@ def test_first_rule_that_does_not_hold_speaks_when_it_has_words_of_its_own() -> 
 
 
 def test_refusal_repeats_only_the_beginning_of_what_is_long() -> None:
-    long = TextField(name="t.t", about="", rules=(length(0, 1),), refusal=Refusal(repeats_as="given"))
+    long = TextField(name="t.t", about="", rules=(length_rule(0, 1),), refusal=Refusal(repeats_as="given"))
     assert refusal(long, "x" * 5_000).fields["given"] == "x" * 255
 
 
@@ -71,7 +71,7 @@ def test_number_is_refused_when_out_of_range_or_none(text: str) -> None:
 
 
 def test_bytes_are_counted_in_utf8() -> None:
-    rule = utf8_bytes(8)
+    rule = byte_length_rule(8)
     assert [rule.holds(text) for text in ("x" * 8, "é" * 4, "😀" * 2, "x" * 9, "é" * 5, "😀" * 3)] == [
         *[True] * 3,
         *[False] * 3,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from dwd.base.validation.paths import is_plain_path, stays_below
+from dwd.base.validation.paths import is_plain_path, stays_below_root
 
 CLIMBING = ["..", "../x", "a/../../x", "./../x", "a//../../x", "a/b/../../../x"]
 STAYING = ["", "a", "a/..", "a/../b", "a/b/../../c", "..a/b", "a../b", "...", "a/.../b", "/a", "//", "a..b"]
@@ -12,12 +12,12 @@ STAYING = ["", "a", "a/..", "a/../b", "a/b/../../c", "..a/b", "a../b", "...", "a
 
 @pytest.mark.parametrize("path", CLIMBING)
 def test_path_climbs_when_it_goes_up_more_than_down(path: str) -> None:
-    assert not stays_below(path)
+    assert not stays_below_root(path)
 
 
 @pytest.mark.parametrize("path", STAYING)
 def test_path_stays_below_when_it_never_does(path: str) -> None:
-    assert stays_below(path)
+    assert stays_below_root(path)
 
 
 @pytest.mark.parametrize(

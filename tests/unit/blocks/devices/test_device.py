@@ -74,7 +74,7 @@ async def test_the_torn_end_is_cut_and_the_rest_kept_when_power_went(tmp_path: P
         device = await only_device(cluster)
         await device.put([fragment(device, 0)])
         await device.put([fragment(device, 1)])
-        place = device.volumes.place_of(key(1))
+        place = device.volumes.find_place(key(1))
         assert place is not None
         volume = device.volumes.policy.path(place.segment)
         device.volumes.flush = _nothing  # type: ignore[method-assign]
@@ -125,7 +125,7 @@ async def test_deleted_fragments_stay_gone_when_the_volume_of_their_tombstone_is
         device = await only_device(cluster)
         for n in range(8):
             await device.put([fragment(device, n)])
-        first, last = device.volumes.place_of(key(0)), device.volumes.place_of(key(7))
+        first, last = device.volumes.find_place(key(0)), device.volumes.find_place(key(7))
         assert first is not None
         assert last is not None
         assert first.segment < last.segment
@@ -222,7 +222,7 @@ async def test_a_read_finds_its_fragment_when_compaction_moves_it_meanwhile(tmp_
         for n in range(0, 200, 10):
             await device.put([fragment(device, number) for number in range(n, n + 10)])
         await device.delete([key(n) for n in range(1, 200)])
-        place = device.volumes.place_of(key(0))
+        place = device.volumes.find_place(key(0))
         assert place is not None
         assert place.segment < device.volumes.tail.segment
 

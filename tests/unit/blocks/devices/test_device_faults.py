@@ -61,7 +61,7 @@ async def test_the_rest_is_served_when_a_sector_cannot_be_read(tmp_path: Path) -
     async with rig(tmp_path) as (made, device):
         await put(device, 1)
         await put(device, 2)
-        place = device.volumes.place_of(key(1))
+        place = device.volumes.find_place(key(1))
         assert place is not None
         volume = device.volumes.policy.path(place.segment)
         made.files.failing_ranges[volume] = (place.offset + 66_000, place.offset + 66_001)
@@ -317,7 +317,7 @@ async def test_sound_fragments_are_kept_and_bad_ones_told_of_when_a_damaged_volu
         await put(device, 4)
         for number in range(5, 25):
             await put(device, number)
-        places = {n: device.volumes.place_of(key(n)) for n in range(1, 5)}
+        places = {n: device.volumes.find_place(key(n)) for n in range(1, 5)}
         for number, inside in ((2, 30_000), (4, -20)):  # the bytes of one, the head of the batch of another
             place = places[number]
             assert place is not None

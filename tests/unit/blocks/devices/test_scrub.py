@@ -39,7 +39,7 @@ from tests.support.fakes.memory_blocks import MemoryCluster
 
 
 def flip(device: Device, number: int, inside: int) -> None:
-    place = device.volumes.place_of(key(number))
+    place = device.volumes.find_place(key(number))
     assert place is not None
     with device.volumes.policy.path(place.segment).open("r+b") as file:
         file.seek(place.offset + inside)

@@ -19,7 +19,7 @@ from dwd.blocks.devices.volumes.compaction import choose_sparse_volume, compact
 from dwd.blocks.devices.volumes.fragment import FragmentKey, encode_head, page_checksums
 from dwd.blocks.devices.volumes.index import FragmentIndex
 from dwd.blocks.devices.volumes.recovery import SIZES_CHECKED
-from dwd.blocks.devices.volumes.sizes import LIVE_SHARE, LIVE_SHARE_SHORT, live_share_min, sizes_of
+from dwd.blocks.devices.volumes.sizes import LIVE_SHARE, LIVE_SHARE_SHORT, compute_device_sizes, live_share_min
 from dwd.blocks.devices.volumes.volumes import Volumes
 from dwd.testing.faulty_files import FaultyFiles
 from dwd.testing.files import MemoryFiles
@@ -98,7 +98,7 @@ async def test_what_was_written_before_a_restart_is_given_back_after_it(tmp_path
     ],
 )
 def test_pieces_and_reserves_are_scaled_to_the_device(total: int, volume: int, clients: int, repair: int) -> None:
-    sizes = sizes_of(total, volume_bytes=GIB, allocate_bytes=64 * MIB, reserve_share=0.05)
+    sizes = compute_device_sizes(total, volume_bytes=GIB, allocate_bytes=64 * MIB, reserve_share=0.05)
     assert (sizes.volume_bytes, sizes.clients, sizes.repair) == (volume, clients, repair)
     assert sizes.allocate_bytes <= 64 * MIB
 

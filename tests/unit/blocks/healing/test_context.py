@@ -23,7 +23,7 @@ from dwd.blocks.healing.repair import DEAD_AFTER_MS, Outcome
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.topology import DeviceHealth
 from dwd.blocks.reader import locations
-from dwd.blocks.store import memory_of
+from dwd.blocks.store import estimate_block_memory
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.runtime.budget import ByteBudget
 from tests.support.blocks.healing import BIG, NODE, OWNER, Heal
@@ -54,7 +54,7 @@ async def test_reports_lead_to_repair_when_fragments_are_damaged_or_gone(tmp_pat
         places = cluster.topology.layouts[-1].assigned_devices(block.block, 6)
         await cluster.device(places[0]).delete([FragmentKey(block.block, 0)])
         device = cluster.device(places[1])
-        place = device.volumes.place_of(FragmentKey(block.block, 1))
+        place = device.volumes.find_place(FragmentKey(block.block, 1))
         assert place is not None
         with device.volumes.policy.path(place.segment).open("r+b") as file:
             file.seek(place.offset + place.head + 70_000)
@@ -90,7 +90,7 @@ async def test_nothing_is_moved_when_a_node_is_away_for_a_short_time(tmp_path: P
             cluster.topology.set_health(device, DeviceHealth.DOWN, since_ms=cluster.clock.unix_ms())
         await heal.heal()
         assert heal.catalogue.rows[block.block] == block
-        states = await heal.recounting.recount([block], verify=False, deadline=cluster.soon)
+        states = await heal.recounting.fetch_block_states([block], verify=False, deadline=cluster.soon)
         assert [s for _, s in states[0].fragments].count(FragmentState.AWAY) == 1
         assert states[0].losses_left == 1
 
@@ -331,7 +331,7 @@ async def test_background_work_stays_within_its_bytes_when_repair_scrub_and_veri
     async with MemoryCluster(tmp_path, nodes=7) as cluster:
         heal = Heal(cluster)
         blocks = [await heal.put() for _ in range(12)]
-        one = memory_of(parse_scheme("rs-4-2"), len(BIG))
+        one = estimate_block_memory(parse_scheme("rs-4-2"), len(BIG))
         memory = ByteBudget(cluster.clock, 2 * one)
         for node in cluster.node_ids:
             heal.rebuilds.of(node)._memory = memory
@@ -349,7 +349,7 @@ async def test_background_work_stays_within_its_bytes_when_repair_scrub_and_veri
             for block in blocks:
                 owned = OwnedBlock(stored=block, bucket=OWNER.bucket, key=OWNER.key)
                 _ = group.create_task(heal.repairer.repair(GroupId(1), [owned], deadline=cluster.soon))
-            _ = group.create_task(heal.recounting.recount(blocks, verify=True, deadline=cluster.soon))
+            _ = group.create_task(heal.recounting.fetch_block_states(blocks, verify=True, deadline=cluster.soon))
             _ = group.create_task(scrub.work())
         assert one < memory.peak <= 2 * one, "more blocks were repaired at once than there is room for"
         assert all(0 < budget.peak <= budget.limit or node == 7 for node, budget in held.items())

@@ -137,7 +137,7 @@ async def test_rebuild_check_agrees_with_a_look_at_every_row(tmp_path, topology,
         usable = devices - {absent, *down}
         check = RebuildCheck(shards=OneShard(shard), topology=topology, absent={absent}, usable=usable, deadline=0)
         expected = all(holders & usable for holders, home in zip(places, homes, strict=True) if absent in home)
-        assert await check.passes() == expected
+        assert await check.can_rebuild_all() == expected
         verdicts.add(expected)
     assert verdicts == {False, True}
     shard.close()
@@ -178,5 +178,5 @@ async def test_device_is_needed_when_its_fragment_of_an_unreadable_block_is_mark
     shard, home = shard_with(tmp_path, [replace(row, missing=(0,))]), locations(topology, row)[0]
     for device in range(1, 6):
         check = RebuildCheck(shards=OneShard(shard), topology=topology, absent={device}, usable=set(), deadline=0)
-        assert await check.passes() == (device != home)
+        assert await check.can_rebuild_all() == (device != home)
     shard.close()

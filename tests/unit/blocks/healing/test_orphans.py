@@ -67,7 +67,7 @@ class Site:
 
     async def copy(self, key: FragmentKey, source: DeviceId, target: DeviceId) -> None:
         volumes = self.cluster.device(source).volumes
-        place = volumes.place_of(key)
+        place = volumes.find_place(key)
         raw = volumes.read_raw(key, place)
         await self.cluster.device(target).volumes.put([(key, raw[: place.head], raw[place.head :])])
 

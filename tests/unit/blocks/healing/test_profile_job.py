@@ -14,7 +14,7 @@ import pytest
 from dwd.base.errors import Busy, Conflict, Corrupt, DwError, InvalidArgument, NotFound, Unavailable
 from dwd.base.ids import GroupId, JobId, NodeId
 from dwd.base.policy import Criticality, Policy, Tier
-from dwd.blocks.healing.profile_job import STORE, Walk, requested_policy
+from dwd.blocks.healing.profile_job import STORE, Walk, parse_policy_arguments
 from dwd.meta.core.control.commands import BeginDeleteBucket, SetBucketPolicy
 from dwd.meta.core.shard.commands import (
     CopyInsideShard,
@@ -356,8 +356,8 @@ async def test_plans_are_refused_when_they_make_no_sense(tmp_path: Path) -> None
 
 def test_what_is_not_said_stays_as_it_is() -> None:
     policy = Policy(profile="auto", tier=Tier.SMB, criticality=Criticality.HIGH, allow_fallback=True)
-    assert requested_policy(policy, {"bucket": "b"}) == (policy, True)
-    assert requested_policy(policy, {"bucket": "b", "profile": "rs-4-2", "fallback": "no", "convert": "no"}) == (
+    assert parse_policy_arguments(policy, {"bucket": "b"}) == (policy, True)
+    assert parse_policy_arguments(policy, {"bucket": "b", "profile": "rs-4-2", "fallback": "no", "convert": "no"}) == (
         replace(policy, profile="rs-4-2", allow_fallback=False),
         False,
     )

@@ -209,7 +209,7 @@ async def test_a_copy_written_since_stays_when_an_older_one_is_to_be_deleted(tmp
         device = cluster.device(cluster.topology.layouts[-1].assigned_devices(block.block, 6)[0])
         key = FragmentKey(block.block, 0)
         (seen,) = [h for h in await device.held([block.block], verify=False) if h.key == key]
-        place = device.volumes.place_of(key)
+        place = device.volumes.find_place(key)
         assert place is not None
         head, content = await device.volumes.read(key, 0, 1 << 20)
         again = device.volumes.put([(key, head.raw, content)])

@@ -128,7 +128,7 @@ async def fragments_of(cluster: MemoryCluster, *blocks: StoredBlock) -> int:
     for service in cluster.wire.services.values():
         for device in service.devices():
             for block in blocks:
-                found += sum(device.volumes.place_of(FragmentKey(block.block, i)) is not None for i in range(26))
+                found += sum(device.volumes.find_place(FragmentKey(block.block, i)) is not None for i in range(26))
     return found
 
 

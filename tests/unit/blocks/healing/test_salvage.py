@@ -26,7 +26,7 @@ async def site(tmp_path):
         store, catalogue, topology = cluster.stores[NODE], MemoryCatalogue(), NodeTopology(cluster.topology, NODE)
         recount = Recount(topology=topology, fragments=cluster.router(NODE), clock=cluster.clock)
         common = {"recount": recount, "catalogue": catalogue, "topology": topology, "clock": cluster.clock}
-        presence = Presence(**common, salvager=Salvager(**common, reader=store.repair_reader(Purpose.URGENT)))
+        presence = Presence(**common, salvager=Salvager(**common, reader=store.create_repair_reader(Purpose.URGENT)))
         owner = Owner(bucket="b", key="k")
         written = await store.write(
             b"abc" * 50_000, policy=Policy(profile="rs-2-1"), owner=owner, deadline=cluster.soon

@@ -243,7 +243,7 @@ def item(number: int, **changes: Any) -> Item:
 def test_moves_are_held_on_order_and_repairs_never() -> None:
     queue = HealQueue(ManualClock())
     queue.moves_held = True
-    assert all(map(queue.offer, (item(9, urgency=Urgency.MOVE), item(1))))
+    assert all(map(queue.try_enqueue, (item(9, urgency=Urgency.MOVE), item(1))))
     assert [[each.block[0] for each in queue.take()] for _ in range(2)] == [[1], []]
     queue.moves_held = False
     assert [each.block[0] for each in queue.take()] == [9]
@@ -254,8 +254,8 @@ def test_shards_take_turns_when_no_exposed_block_waits(monkeypatch: pytest.Monke
     monkeypatch.setattr(heal_queue, "QUEUE_MAX", 5)
     queue = HealQueue(ManualClock())
     waiting = (item(9, urgency=Urgency.MOVE), item(1), item(2), item(3), item(4, group=2))
-    assert all(map(queue.offer, (*waiting, item(5, urgency=Urgency.EXPOSED, target=TARGET))))
-    assert not queue.offer(item(6))
+    assert all(map(queue.try_enqueue, (*waiting, item(5, urgency=Urgency.EXPOSED, target=TARGET))))
+    assert not queue.try_enqueue(item(6))
     assert queue.take({TARGET}) == []
     assert [[each.block[0] for each in queue.take()] for _ in range(5)] == [[5], [1, 2], [4], [3], []]
 
@@ -265,11 +265,11 @@ async def test_a_new_block_is_begun_at_once_when_another_batch_hangs(monkeypatch
     queue, resume = HealQueue(clock := ManualClock()), asyncio.Event()
     worker = RepairWorker(repairer=Mock(), catalogue=Mock(), queue=queue, walker=Mock(), ledger=Mock(), clock=clock)
     batches = worker._heal = Mock(side_effect=lambda _: resume.wait())
-    queue.offer(item(1))
+    queue.try_enqueue(item(1))
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(worker.work())
         await until(lambda: batches.call_count == 1)
-        queue.offer(item(2, urgency=Urgency.EXPOSED))
+        queue.try_enqueue(item(2, urgency=Urgency.EXPOSED))
         await until(lambda: batches.call_count == 2)
         resume.set()
 
@@ -282,7 +282,7 @@ async def test_an_exposed_block_is_begun_when_slow_batches_keep_its_target_busy(
         heal = Heal(cluster)
         batches = heal.repairs._heal = AsyncMock()
         for first, urgency in ((10, Urgency.MOVE), (20, Urgency.EXPOSED)):
-            assert all(heal.queue.offer(item(first + n, urgency=urgency, target=TARGET)) for n in range(4))
+            assert all(heal.queue.try_enqueue(item(first + n, urgency=urgency, target=TARGET)) for n in range(4))
             heal.repairs._hand_out()
         await asyncio.gather(*heal.repairs._batches)
         assert [call.args[0][0].block[0] for call in batches.call_args_list] == [10, 11, 12, 20, 21, 22]
@@ -293,7 +293,7 @@ async def test_every_device_gets_a_batch_when_there_are_many(tmp_path: Path, mon
     async with MemoryCluster(tmp_path, nodes=2) as cluster:
         heal = Heal(cluster)
         batches = heal.repairs._heal = AsyncMock()
-        assert all(heal.queue.offer(item(number, target=number % 60)) for number in range(240))
+        assert all(heal.queue.try_enqueue(item(number, target=number % 60)) for number in range(240))
         heal.repairs._hand_out()
         await asyncio.gather(*heal.repairs._batches)
         assert [call.args[0][0].target for call in batches.call_args_list] == list(range(60))

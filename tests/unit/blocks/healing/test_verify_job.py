@@ -84,7 +84,7 @@ async def test_verify_hands_bad_and_missing_fragments_to_repair(tmp_path: Any) -
         assert (counts["fragments_found"], counts["fragments_expected"], handed) == (6, 6, [])
         await cluster.device(places[0]).delete([FragmentKey(block.block, 0)])
         device = cluster.device(places[1])
-        place = device.volumes.place_of(FragmentKey(block.block, 1))
+        place = device.volumes.find_place(FragmentKey(block.block, 1))
         assert place is not None
         with device.volumes.policy.path(place.segment).open("r+b") as file:
             file.seek(place.offset + place.head + 100)

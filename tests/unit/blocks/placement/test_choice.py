@@ -11,7 +11,7 @@ from dwd.base.ids import NodeId
 from dwd.base.policy import CRITICALITIES, TIERS, Criticality, Policy, Tier
 from dwd.blocks.placement.core import choice
 from dwd.blocks.placement.core.choice import LADDERS, LOSSES, choose, describe_shortfall, fallbacks, validate
-from dwd.blocks.placement.core.domains import Domains, compute_spread, compute_tolerance, domains_of, even_domains
+from dwd.blocks.placement.core.domains import Domains, build_even_domains, compute_spread, compute_tolerance, domains_of
 from dwd.blocks.placement.core.profiles import parse_profile
 
 CRITICALITY_ORDER = (Criticality.LOW, Criticality.NORMAL, Criticality.HIGH, Criticality.CRITICAL)
@@ -19,7 +19,7 @@ CRITICALITY_ORDER = (Criticality.LOW, Criticality.NORMAL, Criticality.HIGH, Crit
 
 def auto(tier: str, criticality: str = "normal", **shape: int) -> str:
     policy = Policy(tier=TIERS[tier], criticality=CRITICALITIES[criticality])
-    return choose(policy, even_domains(**shape)).profile.name
+    return choose(policy, build_even_domains(**shape)).profile.name
 
 
 @pytest.mark.parametrize(
@@ -102,13 +102,15 @@ def test_more_is_survived_when_tier_or_criticality_rise() -> None:
 
 def test_reasons_name_tier_domains_and_what_more_would_take() -> None:
     policy = Policy(criticality=Criticality.CRITICAL)
-    found = choose(policy, even_domains(nodes=3), Tier.HIGH_STAKES)
+    found = choose(policy, build_even_domains(nodes=3), Tier.HIGH_STAKES)
     assert found.profile.name == "replica-3"
     text = "; ".join(found.reasons)
     assert "tier high-stakes (cluster default) and criticality critical: must survive 4 losses" in text
     assert "3 devices on 3 nodes: 3 failure domains" in text
     assert "surviving 4 losses requires at least 5" in text
-    assert choose(Policy(profile="standard"), even_domains(nodes=9)).reasons == ("standard is an alias for rs-6-3",)
+    assert choose(Policy(profile="standard"), build_even_domains(nodes=9)).reasons == (
+        "standard is an alias for rs-6-3",
+    )
 
 
 @pytest.mark.parametrize(
@@ -129,7 +131,7 @@ def test_reasons_name_tier_domains_and_what_more_would_take() -> None:
     ],
 )
 def test_a_policy_is_refused_when_it_cannot_be_kept(profile: str, shape: dict[str, int], missing: str) -> None:
-    domains = even_domains(**shape)
+    domains = build_even_domains(**shape)
     assert missing in describe_shortfall(parse_profile(profile), domains)
     assert bool(missing) == bool(describe_shortfall(parse_profile(profile), domains))
     if not missing:
@@ -149,7 +151,9 @@ def test_auto_always_fits_whatever_the_cluster() -> None:
         for criticality in Criticality:
             for nodes in range(1, 31):
                 for zones in range(1, min(nodes, 5)):
-                    found = choose(Policy(tier=tier, criticality=criticality), even_domains(nodes=nodes, zones=zones))
+                    found = choose(
+                        Policy(tier=tier, criticality=criticality), build_even_domains(nodes=nodes, zones=zones)
+                    )
                     assert not found.shortfall, (tier, criticality, nodes, zones)
 
 
@@ -175,14 +179,14 @@ def test_fragments_lie_evenly_when_domains_are_uneven() -> None:
     assert (found.zones, found.nodes, found.devices) == ((3, 3), (3, 2, 1), (1,) * 6)
     doubled = compute_spread(domains, 8)
     assert (sum(doubled.devices), max(doubled.devices)) == (8, 2)
-    assert compute_tolerance(even_domains(nodes=6, zones=3), data=4, parity=2).zones == 1
-    assert compute_tolerance(even_domains(nodes=3, devices=6), data=4, parity=2).nodes == 1
+    assert compute_tolerance(build_even_domains(nodes=6, zones=3), data=4, parity=2).zones == 1
+    assert compute_tolerance(build_even_domains(nodes=3, devices=6), data=4, parity=2).nodes == 1
     assert compute_spread(Domains(zones=()), 3).devices == ()
 
 
 def test_an_imagined_cluster_is_refused_when_it_cannot_be() -> None:
-    assert even_domains(nodes=5, zones=2) == Domains(zones=((1, 1, 1), (1, 1)))
-    assert even_domains(devices=4).nodes == 4
+    assert build_even_domains(nodes=5, zones=2) == Domains(zones=((1, 1, 1), (1, 1)))
+    assert build_even_domains(devices=4).nodes == 4
     for shape in ({"nodes": 3, "devices": 2}, {"nodes": 1, "zones": 2, "devices": 3}, {}, {"devices": 1 << 20}):
         with pytest.raises(InvalidArgument):
-            even_domains(**shape)
+            build_even_domains(**shape)

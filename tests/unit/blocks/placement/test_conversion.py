@@ -8,7 +8,7 @@ import pytest
 from dwd.base.policy import Policy, Tier
 from dwd.blocks.placement.core.capacity import compute_usable_bytes
 from dwd.blocks.placement.core.conversion import choose_cheaper_profile, choose_required_profile
-from dwd.blocks.placement.core.domains import compute_tolerance, even_domains
+from dwd.blocks.placement.core.domains import build_even_domains, compute_tolerance
 from dwd.blocks.placement.core.layout import LayoutDevice
 from dwd.blocks.placement.core.movement import Load
 from dwd.blocks.placement.core.profiles import parse_scheme
@@ -37,7 +37,7 @@ def convert(stored, domains, tier=Tier.SMB, profile="auto"):
     ],
 )
 def test_only_auto_converts(stored, nodes, devices, expected):
-    domains = even_domains(nodes=nodes, devices=devices)
+    domains = build_even_domains(nodes=nodes, devices=devices)
     assert convert(parse_scheme(stored), domains) == (expected and parse_scheme(expected))
     assert convert(parse_scheme(stored), domains, profile="replica-2") is None
 
@@ -48,7 +48,7 @@ def test_conversions_end_and_lose_nothing_when_the_block_fits():
         schemes, range(1, 8), (1, 3), (1, 2, 3), (Tier.INDIVIDUAL, Tier.SMB)
     ):
         domains, history = (
-            even_domains(nodes=nodes, devices=nodes * disks, zones=min(zones, nodes)),
+            build_even_domains(nodes=nodes, devices=nodes * disks, zones=min(zones, nodes)),
             [parse_scheme(name)],
         )
         while new := convert(history[-1], domains, tier):

@@ -12,7 +12,7 @@ from dwd.base.ids import AUDIT_GROUP, GroupId, NodeId
 from dwd.meta.core.control.commands import AskJob, SetNodeLiveness, SetNodeStanding, SetSetting
 from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish
 from dwd.meta.core.control.rows import DeviceState, Liveness, NodeStanding
-from dwd.meta.core.pins import Pin, encode_pin, setting_of
+from dwd.meta.core.pins import Pin, encode_pin, pin_setting_name
 from dwd.meta.jobs.kinds import JobKind
 from dwd.raft.core.types import MemberRole
 from tests.support.fakes.job_cluster import JobCluster
@@ -100,7 +100,7 @@ def test_a_drain_is_refused_when_the_others_have_too_little_room() -> None:
 def test_a_drain_is_refused_even_by_force_when_an_operator_pinned_the_node() -> None:
     async def body(cluster: JobCluster, world: World) -> None:
         pin = Pin(group=GroupId(1), roles={NodeId(n): MemberRole.VOTER for n in (1, 2, 5)})
-        world.apply(SetSetting(name=setting_of(GroupId(1)), value=encode_pin(pin)))
+        world.apply(SetSetting(name=pin_setting_name(GroupId(1)), value=encode_pin(pin)))
         with pytest.raises(SafetyRefused, match="pinned"):
             await kind_of(cluster, "node.drain").plan({"node": "n5"}, force=True)
 

@@ -42,7 +42,7 @@ class Groups:
 
     @property
     def pin(self) -> str:
-        return self.topology.setting(pins.setting_of(SHARD))
+        return self.topology.setting(pins.pin_setting_name(SHARD))
 
     def nodes(self) -> list[int]:
         """Returns the members of the first shard, once its leader has had its time."""

@@ -197,4 +197,4 @@ def test_halves_inherit_the_seasons_of_their_shard() -> None:
     world.shards = [shard(2, end=b"b\0m"), shard(3, b"b\0m")]
     world.run(1)
     assert learnt.has_daily_pattern
-    assert [watch.forecaster.seasons for watch in world.balancer.watches.values()] == [learnt.for_other_shard()] * 2
+    assert [watch.forecaster.seasons for watch in world.balancer.watches.values()] == [learnt.without_base_level()] * 2

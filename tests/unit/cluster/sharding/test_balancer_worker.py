@@ -96,7 +96,7 @@ async def test_reads_and_writes_are_measured_with_their_cost(steered: Steered) -
 
 async def test_hot_shard_gets_a_job_with_a_decision_an_event_and_a_gap(steered: Steered) -> None:
     await steered.windows(3)
-    (job,), (row,) = steered.meta.view.live_jobs(), await steered.store.decisions(SHARD, 9)
+    (job,), (row,) = steered.meta.view.live_jobs(), await steered.store.list_decisions(SHARD, 9)
     at = bytes.fromhex(job.arguments[0].value)
     assert (job.kind, job.asked_by, b"b\x00050" < at < b"b\x00070") == ("shard.split", "shards.steering", True)
     assert (row.job, row.chosen) == (f"j{job.job}", f"split at b/{at[2:].decode()}")
@@ -104,7 +104,7 @@ async def test_hot_shard_gets_a_job_with_a_decision_an_event_and_a_gap(steered: 
     assert (await steered.store.read_budget())[0].changed_unix_ms == steered.clock.unix_ms()
     decided, started = (await steered.meta.read(ListEvents(about=("group/1",)), deadline=soon())).events[-2:]
     assert (decided.kind, started.kind) == ("shard.decided", "job.started")
-    assert steered.worker.notable_loads() == {SHARD: pytest.approx(2)}
+    assert steered.worker.busy_shard_loads() == {SHARD: pytest.approx(2)}
 
 
 async def test_split_waits_for_a_backup_that_it_would_set_back(steered: Steered) -> None:
@@ -112,7 +112,7 @@ async def test_split_waits_for_a_backup_that_it_would_set_back(steered: Steered)
     book = JobStore(meta=steered.meta, kinds=[backup], clock=steered.clock)
     job, _ = await book.start(RUN_KIND, {}, agreed="", force=False, asked_by="op", deadline=soon())
     await steered.windows(3, reads=70)
-    (row,) = await steered.store.decisions(SHARD, 9)
+    (row,) = await steered.store.list_decisions(SHARD, 9)
     assert (row.held, row.considered[-1]) == ("other job", f"a split would delay backup job j{job}")
     await book.ask(job, JobWish.PAUSE, deadline=soon())
     await steered.windows(1, reads=70)
@@ -127,11 +127,11 @@ async def test_refused_job_costs_no_budget_and_history_is_bounded(
     await steered.windows(3, reads=70)
     first_ms = steered.clock.unix_ms()
     await steered.windows(10, reads=70)
-    (row,) = await steered.store.decisions(0, 9)
+    (row,) = await steered.store.list_decisions(0, 9)
     assert (row.held, row.considered[-1], row.unix_ms) == ("refused", "a voter is down", first_ms)
     steered.refusal = "another one is"
     await steered.windows(10, reads=70)
-    assert [row.considered[-1] for row in await steered.store.decisions(0, 9)] == ["another one is"]
+    assert [row.considered[-1] for row in await steered.store.list_decisions(0, 9)] == ["another one is"]
     assert (await steered.store.read_budget())[0] == ChangeBudget()
 
 

@@ -55,7 +55,7 @@ def test_weekend_is_told_from_weekdays_after_some_weeks() -> None:
 
 
 def test_half_of_a_shard_expects_half_of_its_morning() -> None:
-    seasons = taught(office, range(0, DAY + 60, 15)).seasons.for_other_shard()
+    seasons = taught(office, range(0, DAY + 60, 15)).seasons.without_base_level()
     half = taught(lambda minute: office(minute) / 2, range(DAY + 8 * 60, DAY + 9 * 60 - 4), Forecaster(seasons, 60))
     assert half.forecast(HORIZON) == pytest.approx(500, rel=0.05)
 

@@ -55,7 +55,7 @@ class Moving:
 
     def pin(self, *nodes: int) -> str:
         value = "voter=" + ",".join(map(hex_id, nodes))
-        self.control(SetSetting(name=pins.setting_of(SHARD), value=value))
+        self.control(SetSetting(name=pins.pin_setting_name(SHARD), value=value))
         return value
 
 

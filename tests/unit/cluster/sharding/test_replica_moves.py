@@ -65,7 +65,7 @@ def test_busy_nodes_are_relieved_and_then_all_comes_to_rest() -> None:
 def test_pinned_shard_and_preferred_leader_stay() -> None:
     world = world_of("a" * 10, 4)
     pin = pins.encode_pin(pins.pin_current_members(GroupId(1), world.shards[0].members))
-    row = SettingRow(name=pins.setting_of(GroupId(1)), value=pin, changed=Stamp(0))
+    row = SettingRow(name=pins.pin_setting_name(GroupId(1)), value=pin, changed=Stamp(0))
     world.topology = replace(world.topology, settings=(*world.topology.settings, row))
     first, *others = world.shards[0].members.members
     members = replace(world.shards[0].members, members=(replace(first, priority=2), *others))

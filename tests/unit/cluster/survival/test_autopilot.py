@@ -16,7 +16,7 @@ from dwd.blocks.healing.core.needs import is_dead
 from dwd.cluster.survival.autopilot import Autopilot
 from dwd.cluster.survival.core.dead import AUTOPILOT, GRACE
 from dwd.cluster.survival.maintenance import Maintenance
-from dwd.meta.core.absences import AbsenceKind, Notice, absence_command, absences
+from dwd.meta.core.absences import AbsenceKind, Notice, absence_command, list_absences
 from dwd.meta.core.control.commands import AskJob, CreateJob, SetSetting
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.job_rows import JobState, JobWish
@@ -57,7 +57,7 @@ class Watch:
         return self.site.topology().nodes[node - 1]
 
     def in_maintenance(self, node: int) -> bool:
-        found = absences(self.site.topology(), AbsenceKind.MAINTENANCE).get(NodeId(node))
+        found = list_absences(self.site.topology(), AbsenceKind.MAINTENANCE).get(NodeId(node))
         return found is not None and found.is_active(self.now_ms())
 
     def is_rebuilt(self, node: int) -> bool:
@@ -180,7 +180,7 @@ async def test_maintenance_that_is_ended_leaves_nothing_behind_and_a_renewed_one
     await watch.maintenance.begin([watch.row(4), watch.row(5)], 600, by="ann", reason="")
     await watch.maintenance.end([watch.row(4), watch.row(6)], by="ann")
     await watch.passes(10)
-    (first,) = absences(watch.site.topology(), AbsenceKind.MAINTENANCE).values()
+    (first,) = list_absences(watch.site.topology(), AbsenceKind.MAINTENANCE).values()
     assert first.node == 5
     await watch.maintenance.begin([watch.row(5)], 600, by="ann", reason="")
     with pytest.raises(Conflict):
@@ -193,7 +193,7 @@ async def test_maintenance_refuses_bad_input_and_changes_nothing(seconds: int, r
     watch = Watch()
     with pytest.raises(InvalidArgument):
         await watch.maintenance.begin([watch.row(5)], seconds, by="ann", reason=reason)
-    assert not absences(watch.site.topology(), AbsenceKind.MAINTENANCE)
+    assert not list_absences(watch.site.topology(), AbsenceKind.MAINTENANCE)
 
 
 @virtual
@@ -209,5 +209,5 @@ async def test_no_grace_and_no_maintenance_ends_when_the_clock_of_the_leader_jum
 
 
 def test_warning_about_autopilot_is_a_whole_sentence() -> None:
-    (warning,) = Proposal({AUTOPILOT.name: AUTOPILOT}, {}, {AUTOPILOT.name: "on"}).dangers()
+    (warning,) = Proposal({AUTOPILOT.name: AUTOPILOT}, {}, {AUTOPILOT.name: "on"}).list_warnings()
     assert (warning[0].isupper(), warning[-1]) == (True, ".")

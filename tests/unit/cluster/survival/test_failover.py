@@ -62,7 +62,7 @@ async def test_a_zone_hands_over_closes_and_returns_with_both_in_the_history() -
     )
     assert not doors(at)
     assert sorted(Counter(at.leader.values()).values()) == [2, 2, 2, 3, 3]
-    away, back = await at.history().entries()
+    away, back = await at.history().list_failovers()
     assert (away.manner, away.subject, away.by, away.reason, away.outcome) == (
         "zone",
         "zone z1",
@@ -133,7 +133,7 @@ async def test_cancelling_takes_the_node_back_when_nobody_takes_over() -> None:
     at.apply(AskJob(job=job, wish=JobWish.CANCEL))
     await at.cluster.over(job)
     assert not doors(at)
-    assert [entry.outcome for entry in await at.history().entries()] == ["cancelled"]
+    assert [entry.outcome for entry in await at.history().list_failovers()] == ["cancelled"]
 
 
 @virtual
@@ -145,7 +145,7 @@ async def test_one_leader_goes_where_it_is_sent_or_the_job_fails() -> None:
     assert at.leader == {0: 1, 1: 1, 2: 5}
     at.refusing = True
     assert (await at.carry_out("failover.leader", group="control")).error_code == "failover.not_taken_over"
-    assert [entry.outcome for entry in await at.history().entries()] == ["done", "failed"]
+    assert [entry.outcome for entry in await at.history().list_failovers()] == ["done", "failed"]
 
 
 @virtual

@@ -15,7 +15,7 @@ from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.cluster.survival.core.goal_check import require_achievable
 from dwd.cluster.survival.core.goals import BucketGoal, GoalChecker, GoalState, GoalStatus
 from dwd.cluster.survival.core.loss_analysis import LossAnalysis
-from dwd.cluster.survival.core.snapshot import BlockCounts, block_counts_of
+from dwd.cluster.survival.core.snapshot import BlockCounts, sum_block_counts
 from dwd.cluster.survival.core.tree import build_domain_tree
 from dwd.meta.core.absences import AbsenceKind, Notice, absence_command
 from dwd.meta.core.shard.queries import Holding
@@ -115,7 +115,7 @@ async def test_a_goal_is_not_kept_by_blocks_that_were_stored_before_it() -> None
 
 @pytest.mark.parametrize(
     "stock",
-    [block_counts_of([Holding(profile="rs-4-2", missing=0, lent=True, blocks=2)]), BlockCounts(silent=(GroupId(1),))],
+    [sum_block_counts([Holding(profile="rs-4-2", missing=0, lent=True, blocks=2)]), BlockCounts(silent=(GroupId(1),))],
     ids=["lent", "silent"],
 )
 @virtual

@@ -148,7 +148,7 @@ def test_daemon_is_told_what_a_worker_finished() -> None:
         door=Interface.S3, who="user/ann", address="10.1.2.3", key="\udcff", size=3, headers={"a": "hush"}
     )
     finished.add(request.create_subrequest(Effect.DELETE, "b", "\udcff"))
-    encoded = finished.take()
+    encoded = finished.pop_batch()
     (told,) = decode_finished(encoded)
     assert (told.who, told.effect, told.key, told.whole is None) == ("user/ann", Effect.DELETE, "\udcff", False)
     assert (b"hush" in encoded, bool(finished)) == (False, False)

@@ -80,7 +80,7 @@ async def test_secret_stays_when_the_value_changes_and_the_keyring_rotates(node:
     ring.replace_keys(ring.with_new_key())
     again = Rewrapper(ring).rewrap_record_secret(box.name, box.box)
     ring.replace_keys(ring.without_old_keys())
-    assert notes.secret(replace(kept, sealed=again)) == b"open sesame"
+    assert notes.decrypt_secret(replace(kept, sealed=again)) == b"open sesame"
 
 
 async def overdue(node: DrNode, kind: str) -> Schedule:

@@ -12,9 +12,9 @@ import pytest
 from dwd.base.machine import Fallback
 from dwd.blocks.isal import PyeclibMath
 from dwd.features.diagnosis.core.checks.fast_paths import EFFECTS
-from dwd.features.diagnosis.installation import disk_fallbacks
-from dwd.net.http.http import acknowledged_bytes, counts_acknowledged_bytes
-from dwd.node.installation import process_fallbacks
+from dwd.features.diagnosis.installation import probe_disk_fallbacks
+from dwd.net.http.http import acknowledged_bytes, has_ack_counter
+from dwd.node.installation import detect_fallbacks
 from dwd.runtime import libc, portable
 
 
@@ -37,12 +37,12 @@ def unsupported(*_arguments: object) -> int:
 def test_process_names_what_it_lacks(
     monkeypatch: pytest.MonkeyPatch, fallback: Fallback, target: str, value: object
 ) -> None:
-    before = set(process_fallbacks.__wrapped__())
+    before = set(detect_fallbacks.__wrapped__())
     assert before <= {Fallback.MALLOC_TRIM, Fallback.LANDLOCK, Fallback.TCP_INFO, Fallback.SHARED_OPENSSL}, (
         "the locked wheels have the others"
     )
     monkeypatch.setattr(target, value)
-    assert set(process_fallbacks.__wrapped__()) == before | {fallback}
+    assert set(detect_fallbacks.__wrapped__()) == before | {fallback}
 
 
 def test_nothing_is_acknowledged_when_the_kernel_lacks_the_counter() -> None:
@@ -51,7 +51,7 @@ def test_nothing_is_acknowledged_when_the_kernel_lacks_the_counter() -> None:
             return bytes([1]) * 104
 
     with OldSocket() as connection:
-        assert (acknowledged_bytes(connection), counts_acknowledged_bytes(connection)) == (0, False)
+        assert (acknowledged_bytes(connection), has_ack_counter(connection)) == (0, False)
 
 
 def test_file_system_is_probed_once_and_keeps_no_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -60,10 +60,10 @@ def test_file_system_is_probed_once_and_keeps_no_file(tmp_path: Path, monkeypatc
         lacking.setattr(libc, "LIBRARY", SimpleNamespace())
         for name, value in (("_preadv", unsupported), ("_fadvise", unsupported), ("_FICLONE", 0)):
             lacking.setattr(portable, name, value)
-        found = disk_fallbacks(bare)
+        found = probe_disk_fallbacks(bare)
     assert set(found) == {Fallback.CACHED_READS, Fallback.FALLOCATE, Fallback.REFLINKS, Fallback.DROP_CACHE}
-    assert (disk_fallbacks(bare), list(bare.iterdir())) == (found, [])
-    assert Fallback.DROP_CACHE not in disk_fallbacks(tmp_path)
+    assert (probe_disk_fallbacks(bare), list(bare.iterdir())) == (found, [])
+    assert Fallback.DROP_CACHE not in probe_disk_fallbacks(tmp_path)
 
 
 def test_doctor_knows_the_cost_of_every_fallback_and_the_manual_lists_it() -> None:

@@ -15,7 +15,7 @@ from dwd.base.errors import DeadlineExceeded, NoSpace, StorageFailed
 from dwd.base.machine import Listener
 from dwd.base.units import MIB
 from dwd.features.diagnosis import benchmarks, system
-from dwd.features.diagnosis.api.bundle_files import stacks
+from dwd.features.diagnosis.api.bundle_files import format_stacks
 from dwd.features.diagnosis.core import normal
 from dwd.features.diagnosis.installation import Examiner, Probes
 from dwd.net.pki.authority import create_authority
@@ -174,7 +174,7 @@ async def test_stacks_reach_the_innermost_await_and_show_no_value() -> None:
         for _ in range(2):
             _ = tasks.create_task(outer("hunter2"))
         await asyncio.sleep(0)
-        text = stacks()
+        text = format_stacks()
         done.set()
     entry = next(one for one in text.split("\n\n") if one.startswith("2 x task"))
     assert entry.endswith("Event.wait")

@@ -62,7 +62,9 @@ async def test_notes_match_the_objects_and_stay_bounded(tmp_path: Path, monkeypa
         times = {number: at for number in range(-1, 9) if (at := await writer.acknowledged_at(number))}
         assert list(times) == [2, 3, 4, 5, 6]
         for at in (*times.values(), times[6] + 1):
-            assert await writer.newest_before(at) == max((one for one in times.items() if one[1] < at), default=None)
+            assert await writer.find_newest_before(at) == max(
+                (one for one in times.items() if one[1] < at), default=None
+            )
 
 
 async def test_restored_canaries_are_refuted_when_they_are_of_another_moment(tmp_path: Path) -> None:

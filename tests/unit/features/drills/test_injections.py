@@ -9,7 +9,7 @@ import pytest
 
 from dwd.base.errors import DwError
 from dwd.base.ids import JobId
-from dwd.features.drills.injections import Injection, injections, undo
+from dwd.features.drills.injections import Injection, advance_fault_revert, injections
 from dwd.meta.core.control.job_rows import JobState
 from dwd.regions.failover.kinds import failover_kinds
 from tests.support.fakes.dr_node import dr_node
@@ -27,7 +27,7 @@ async def test_clients_are_moved_back_only_when_the_drill_moved_them(
 
             async def undone() -> bool:
                 with suppress(DwError):
-                    return await undo(node.parts, drill)
+                    return await advance_fault_revert(node.parts, drill)
                 return False
 
             for by, stays in (("drill/j1", False), ("operator/op", True)):

@@ -152,7 +152,7 @@ async def test_drill_counts_for_its_objectives_and_stops_when_an_slo_burns(
     monkeypatch.setattr(frame, "burning", burning)
     report = await stage.report(job)
     assert (report.result, "availability burns" in report.failures[0]) == (Result.STOPPED, True)
-    standings = await SloReader(stage.node.parts.meta, stage.node.parts.clock).current()
+    standings = await SloReader(stage.node.parts.meta, stage.node.parts.clock).read_current_statuses()
     assert [(one.counts.total, one.counts.bad) for one in standings[-2:]] == [(1, 0), (1, 1)]
 
 

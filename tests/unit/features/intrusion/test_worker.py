@@ -170,7 +170,7 @@ async def test_admin_is_the_last_when_the_other_is_disabled(nodes: Nodes) -> Non
 
 async def test_lockout_is_lifted_by_the_switch_by_the_allow_list_and_by_unlock(nodes: Nodes) -> None:
     store, now_ms = nodes.monitors[1].store, CLOCK.unix_ms()
-    allow = partial(api.allow, store, detectors=(), until_ms=0, comment="why", author="op", now_ms=now_ms)
+    allow = partial(api.add_allowance, store, detectors=(), until_ms=0, comment="why", author="op", now_ms=now_ms)
     await nodes.guess(6)
     await nodes.change(SetSetting(name="security.monitor", value="off"))
     assert nodes.send(1, failure=WRONG) == WRONG
@@ -178,7 +178,7 @@ async def test_lockout_is_lifted_by_the_switch_by_the_allow_list_and_by_unlock(n
     assert (await allow("203.0.113.9/24")).target == "203.0.113.0/24"
     nodes.follow()
     assert nodes.send(1, failure=WRONG) == WRONG
-    await api.disallow(store, "203.0.113.0/24")
+    await api.remove_allowance(store, "203.0.113.0/24")
     nodes.follow()
     assert nodes.send(1) == LOCKED_OUT
     with pytest.raises(NotFound):
@@ -194,13 +194,13 @@ async def test_lockout_is_lifted_by_the_switch_by_the_allow_list_and_by_unlock(n
 
 async def test_allowance_for_sql_is_kept_where_a_release_without_sql_does_not_read(nodes: Nodes) -> None:
     store = nodes.monitors[1].store
-    allow = partial(api.allow, store, "user/ann", until_ms=0, comment="why", author="op", now_ms=1)
+    allow = partial(api.add_allowance, store, "user/ann", until_ms=0, comment="why", author="op", now_ms=1)
     for detectors in (["ransomware"], ["sql_injection"], ["ransomware"], ["ransomware", "sql_injection"]):
         made = await allow(detectors=detectors)
         earlier = Records("security.allowed", Allowance, meta=nodes.meta, clock=CLOCK)
         assert [kept.value async for kept in earlier.each()] == ([] if "sql_injection" in detectors else [made])
         assert store.allowances() == [made]
-    assert await api.disallow(store, "user/ann") == made
+    assert await api.remove_allowance(store, "user/ann") == made
     assert not store.allowances()
 
 

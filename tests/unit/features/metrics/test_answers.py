@@ -8,7 +8,7 @@ import pytest
 
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.features.metrics import evaluation, recent
-from dwd.features.metrics.promql import promql
+from dwd.features.metrics.promql import to_promql
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.query import Combine, Match, Matcher, Query, Read, Span
 from tests.support.fakes.history_node import HistoryNode
@@ -155,12 +155,12 @@ def test_queries_are_written_as_promql() -> None:
     sent, took = metrics.counter("test.promql.sent", "Sent", "By"), metrics.histogram("test.promql.took", "Took")
     where = (Matcher("key", 'a"\\', Match.NOT_EQUAL),)
     assert (
-        promql(Query(metric=sent.name, read=Read.RATE, where=where, window_seconds=300), by=["cluster"])
+        to_promql(Query(metric=sent.name, read=Read.RATE, where=where, window_seconds=300), by=["cluster"])
         == r'sum by (cluster) (rate(test_promql_sent_bytes_total{key!="a\"\\"}[5m]))'
     )
     assert (
-        promql(Query(metric=took.name, read=Read.QUANTILE, by=("node",)), window="$w")
+        to_promql(Query(metric=took.name, read=Read.QUANTILE, by=("node",)), window="$w")
         == "histogram_quantile(0.99, sum by (node, le) (rate(test_promql_took_seconds_bucket[$w])))"
     )
     with pytest.raises(NotFound):
-        promql(Query(metric="test.promql.none"))
+        to_promql(Query(metric="test.promql.none"))

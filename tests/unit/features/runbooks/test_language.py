@@ -13,9 +13,9 @@ from dwd.base.documents import as_document
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.features.runbooks.api.lint import known_verbs
 from dwd.features.runbooks.core.language import lint, parse
-from dwd.features.runbooks.core.parameters import bind
+from dwd.features.runbooks.core.parameters import bind_parameters
 from dwd.features.runbooks.core.secrecy import SECRET_FIELDS
-from dwd.features.runbooks.core.templates import render_value, value_of
+from dwd.features.runbooks.core.templates import evaluate_expression, render_value
 from dwd.features.runbooks.library import require_compatible_syntax, shipped
 from dwd.pb.admin.v1.admin_pb2 import ClusterStatusReply, Redundancy
 from tests.compat.programs import RUNBOOKS, read_kept
@@ -60,7 +60,7 @@ def test_only_a_guard_requires_full_redundancy_by_default(before, timeout, after
     status.redundancy.meaning = meaning
     assess_health(status)
     passes = {"auto": not is_guard, "repaired": True, "protected": False}[meaning]
-    assert value_of(step.expect, {"result": as_document(status), "steps": {}}) is passes
+    assert evaluate_expression(step.expect, {"result": as_document(status), "steps": {}}) is passes
 
 
 @pytest.mark.parametrize("sources", [shipped(), read_kept("1.1.0", RUNBOOKS)], ids=["shipped", "1.1.0"])
@@ -72,7 +72,7 @@ def test_runbook_waits_only_for_repair_when_a_bucket_has_one_copy(
     status = ClusterStatusReply(layout_epoch=1, redundancy=Redundancy(blocks_degraded=degraded, single_copy_buckets=1))
     assess_health(status)
     step = next(one for one in parse(sources[name], VERBS).steps if one.id == "whole")
-    assert value_of(step.expect, {"result": as_document(status), "steps": {}}) is done
+    assert evaluate_expression(step.expect, {"result": as_document(status), "steps": {}}) is done
 
 
 @pytest.mark.parametrize(
@@ -133,18 +133,18 @@ def test_problem_is_named_with_its_line(steps: str, line: int, said: str) -> Non
 def test_expression_is_refused_when_it_is_hostile(expression: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("dwd.features.runbooks.core.cel.FUEL", 30_000)
     with pytest.raises(InvalidArgument):
-        value_of(expression, {})
+        evaluate_expression(expression, {})
 
 
 def test_values_keep_their_types() -> None:
     book = parse(HEAD + "- wait: 1s", VERBS)
-    variables = {"params": bind(book, {"n": "2", "l": "a, b"}, {})[0], "steps": {"done": {"a": 1}}}
+    variables = {"params": bind_parameters(book, {"n": "2", "l": "a, b"}, {})[0], "steps": {"done": {"a": 1}}}
     texts = ["${{ params.n * 2 }}", "to ${{ params.l }}", "${{ !has(steps.done.b) }}", "${{ steps.skipped == null }}"]
     assert render_value([*texts, "${{ steps.done != null }}"], variables) == [4, "to a, b", True, True, True]
-    assert value_of("['ab', 'ba'].map(x, x.matches('b$'))", {}) == [True, False]
+    assert evaluate_expression("['ab', 'ba'].map(x, x.matches('b$'))", {}) == [True, False]
     for given in ({}, {"n": "two"}, {"n": "1", "m": "1"}):
         with pytest.raises(InvalidArgument):
-            bind(book, given, {})
+            bind_parameters(book, given, {})
 
 
 def test_every_field_that_sounds_secret_is_treated_so() -> None:
@@ -175,4 +175,4 @@ def test_new_spellings_are_read_and_wait_until_no_older_release_can_take_over() 
 
 def test_secret_is_refused_when_it_is_empty() -> None:
     with pytest.raises(InvalidArgument, match="key is empty"):
-        bind(parse(HEAD + "- wait: 1s", VERBS), {"n": "1"}, {"key": ""})
+        bind_parameters(parse(HEAD + "- wait: 1s", VERBS), {"n": "1"}, {"key": ""})

@@ -89,7 +89,7 @@ class Site:
         await self.tick(BUSY_SECONDS)
 
     async def standing(self, name: str = "availability") -> BudgetStatus:
-        return next(one for one in await self.reader.current() if one.objective.name == name)
+        return next(one for one in await self.reader.read_current_statuses() if one.objective.name == name)
 
     async def counts(self, name: str = "availability") -> tuple[int, int]:
         counts = (await self.standing(name)).counts

@@ -10,7 +10,7 @@ from dwd.base.errors import InvalidArgument, NotFound, Unavailable
 from dwd.features.slo.core.periods import Exclusion
 from dwd.features.slo.core.report import Report
 from dwd.features.slo.months import MonthlyReports, ReportWorker
-from dwd.features.slo.rendering import message_of, render_report
+from dwd.features.slo.rendering import build_report_message, render_report
 from tests.unit.features.slo.site import Site, at
 
 
@@ -52,7 +52,7 @@ async def test_report_is_stored_and_sent_once_after_the_months_end(site: Site) -
     post.fails = False
     assert await post.work_at("2023-12-01T02:05Z") == [("Service levels for 2023-11", "met")]
     assert await post.work_at("2023-12-01T02:10Z") == []
-    assert (await post.months.names(), await post.total("last"), await post.total("this")) == (["2023-11"], 1, 20)
+    assert (await post.months.list_months(), await post.total("last"), await post.total("this")) == (["2023-11"], 1, 20)
     assert (await post.months.report("this")).verdict == "in budget"
     await site.set("blocks.tier", "hyperscale")
     site.go_to("2025-01-01T00:00Z")
@@ -82,7 +82,7 @@ async def test_late_counts_amend_the_report_which_is_sent_again_only_if_they_mat
     assert (await post.work_at("2023-12-02T03:00Z"), await post.total("last")) == ([], 51)
     await post.count_at("2023-11-30T11:00Z", 0, failed=1)
     assert await post.work_at("2023-12-03T03:00Z") == [("Service levels for 2023-11, amended", "missed")]
-    assert len({(await message_of(one)).dedup_key for one in post.sent}) == 2
+    assert len({(await build_report_message(one)).dedup_key for one in post.sent}) == 2
 
 
 async def test_month_that_a_wrong_clock_closed_goes_on_when_the_clock_is_back(site: Site) -> None:
@@ -104,7 +104,9 @@ async def test_markup_in_names_stays_text_in_every_form(site: Site) -> None:
     assert markdown.count(r'\<img src="x"\>\|\[a\](b)') == html.count("&lt;img src=&quot;x&quot;&gt;") == 3
     assert not any(text in markdown for text in ("\x1b", "\n# 東"))
     assert "<img" not in html
-    (attachment,) = (await message_of(report)).attachments  # reportlab would fail on an image that is not there
+    (attachment,) = (
+        await build_report_message(report)
+    ).attachments  # reportlab would fail on an image that is not there
     assert attachment.content.startswith(b"%PDF")
     with pytest.raises(InvalidArgument, match="unknown format"):
         render_report(report, "docx")

@@ -92,7 +92,7 @@ async def test_applied_objectives_replace_those_before_and_override_the_tier(sit
     await site.count(40, bucket="other")
     assert (await site.counts(), await site.counts("photos")) == ((53, 1), (3, 0))
     assert (await catalogue.apply((), by="ann", dry_run=False)).removed == objectives[:1]
-    assert await catalogue.current() == tier
+    assert await catalogue.read_current() == tier
 
 
 def test_large_request_has_its_bound_for_each_mib() -> None:

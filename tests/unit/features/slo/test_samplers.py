@@ -99,9 +99,9 @@ async def test_first_count_charges_nothing_for_the_blocks_of_another_shard(site:
 async def test_time_in_which_no_node_counted_is_named(site: Site) -> None:
     await site.tick()
     site.clock.advance(3_600)
-    assert describe_unmeasured(await site.reader.current()) == "", "good time may wait for an hour"
+    assert describe_unmeasured(await site.reader.read_current_statuses()) == "", "good time may wait for an hour"
     site.clock.advance(7_200)
     await site.boot()
     await site.tick()
     assert (await site.standing("exposure")).unmeasured_seconds == 7_198
-    assert "No data for" in describe_unmeasured(await site.reader.current())
+    assert "No data for" in describe_unmeasured(await site.reader.read_current_statuses())

@@ -18,7 +18,7 @@ from dwd.features.upgrade.core.arguments import parse_spec
 from dwd.features.upgrade.core.canary import (
     Served,
     SoakCursor,
-    child_fault,
+    describe_child_failure,
     describe_memory_leak,
     describe_regression,
     has_restarted,
@@ -169,7 +169,7 @@ def test_only_growth_that_goes_on_and_that_peers_lack_is_a_leak() -> None:
 @pytest.mark.parametrize(("age", "fault"), [(1, "its worker exited"), (150, "its worker exited"), (3600, "")])
 def test_only_a_child_that_failed_during_the_soak_counts(age: float, fault: str) -> None:
     node = replace(snapshot("a/1").nodes["n1"], child_failure="worker exited", child_failure_age_seconds=age)
-    assert child_fault(SoakCursor(looks=9, seconds=100, seen_unix_ms=0), node, 60_000) == fault
+    assert describe_child_failure(SoakCursor(looks=9, seconds=100, seen_unix_ms=0), node, 60_000) == fault
 
 
 def test_restart_is_seen_however_long_nobody_looked() -> None:

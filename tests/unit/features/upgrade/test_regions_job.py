@@ -66,7 +66,7 @@ class PlayedRoll:
         return JobPlan(steps=("roll",))
 
     async def run(self, job: RunningJob) -> None:
-        self.weights.append(await self._weight.percent())
+        self.weights.append(await self._weight.compute_percent())
         await self.store.open(
             job, Upgrade(number=0, order=UpgradeSpec(target=TARGET), source="1.1.0", phase=Phase.CANARY)
         )
@@ -142,7 +142,7 @@ class Place:
 
     async def weighs(self, percent: int) -> None:
         async def holds() -> bool:
-            return await self.weight.percent() == percent
+            return await self.weight.compute_percent() == percent
 
         await self.world.eventually(holds, f"a weight of {percent}")
 
@@ -177,7 +177,7 @@ async def places(root: Path, *names: str, witness: str = "") -> AsyncIterator[li
         for place in made:
             await place.sees(Partition.NONE)
         for place in made[1:]:
-            await place.agent.allow(TARGET, by="bob")
+            await place.agent.allow_upgrade(TARGET, by="bob")
         yield made
 
 
@@ -199,16 +199,16 @@ async def test_regions_are_upgraded_without_clients_and_get_them_back_when_appro
     eu, us = two
     await eu.start(approve="25")
     await eu.waits_for("approve us 25")
-    assert (await us.weight.percent(), await eu.weight.percent(), eu.roll.weights) == (10, 100, [])
+    assert (await us.weight.compute_percent(), await eu.weight.compute_percent(), eu.roll.weights) == (10, 100, [])
     with pytest.raises(Conflict, match="has already started a multi-region upgrade"):
         await eu.start()
     await eu.rollouts.approve("us", 25, by="bob")
     await eu.waits_for("approve eu 25")
-    assert (await us.weight.percent(), await eu.weight.percent()) == (100, 10)
+    assert (await us.weight.compute_percent(), await eu.weight.compute_percent()) == (100, 10)
     await eu.rollouts.approve("eu", 25, by="bob")
     assert (await eu.ended()).state is JobState.DONE
     assert (us.roll.weights, eu.roll.weights, ordered(eu.world, "us")) == ([0], [0], LADDER)
-    consent = await us.agent.consent()
+    consent = await us.agent.read_consent()
     assert (consent.target, consent.live_claim) == ("", None)
     with pytest.raises(SafetyRefused, match="already"):
         await eu.start()
@@ -223,7 +223,11 @@ async def test_clients_leave_again_when_an_slo_is_missed_and_return_when_the_job
     await us.weighs(0)
     await eu.jobs.ask(eu.job, JobWish.CANCEL, deadline=soon())
     assert (await eu.ended()).state is JobState.CANCELLED
-    assert (await us.weight.percent(), (await eu.leg("us")).stage, eu.roll.weights) == (100, RegionStage.FAILED, [])
+    assert (await us.weight.compute_percent(), (await eu.leg("us")).stage, eu.roll.weights) == (
+        100,
+        RegionStage.FAILED,
+        [],
+    )
 
 
 @campaign
@@ -253,13 +257,13 @@ async def test_no_other_region_follows_when_one_stops_and_is_rolled_back(two: li
     us.roll.outcome = Phase.STOPPED
     await eu.start()
     await eu.waits_for("has stopped (n1 is slow)")
-    assert await us.weight.percent() == 0
+    assert await us.weight.compute_percent() == 0
     await eu.jobs.ask(eu.job, JobWish.PAUSE, deadline=soon())
     await us.roll.enter(Phase.ROLLED_BACK)
-    assert await us.weight.percent() == 100, "it does not wait for the job"
+    assert await us.weight.compute_percent() == 100, "it does not wait for the job"
     await eu.jobs.ask(eu.job, JobWish.RESUME, deadline=soon())
     assert (await eu.ended()).error_code == "upgrade.rolled_back"
-    assert (eu.roll.weights, (await eu.agent.consent()).live_claim) == ([], None)
+    assert (eu.roll.weights, (await eu.agent.read_consent()).live_claim) == ([], None)
 
     us.roll.outcome = Phase.UPGRADED
     await eu.start()
@@ -306,25 +310,29 @@ async def test_region_takes_its_clients_back_by_itself_while_the_other_is_lost(t
     eu, us = two
     await eu.start(approve="5")
     await eu.waits_for("approve us 5")
-    assert await us.weight.percent() == 0
+    assert await us.weight.compute_percent() == 0
     eu.world.wires.cut("eu", "us")
     await us.weighs(100)
     eu.world.wires.heal()
     await us.weighs(0)
     await us.agent.withdraw()
-    assert await us.weight.percent() == 100
+    assert await us.weight.compute_percent() == 100
     assert (await eu.ended()).state is JobState.FAILED
 
 
 @campaign
 async def test_second_upgrade_fails_when_another_region_runs_one(two: list[Place]) -> None:
     eu, us = two
-    await eu.agent.allow(TARGET, by="ann")
+    await eu.agent.allow_upgrade(TARGET, by="ann")
     await eu.start(approve="5")
     await eu.waits_for("approve us 5")
     await us.start()
     assert (await us.ended()).error_code == "upgrade.region_claimed"
-    assert (await us.weight.percent(), await eu.weight.percent(), (await eu.row()).is_finished) == (0, 100, False)
+    assert (await us.weight.compute_percent(), await eu.weight.compute_percent(), (await eu.row()).is_finished) == (
+        0,
+        100,
+        False,
+    )
 
 
 @campaign
@@ -334,7 +342,7 @@ async def test_last_region_keeps_its_clients_when_two_upgrades_name_different_re
     await eu.waits_for("approve eu 5")
     await us.start(regions="us")
     await us.waits_for("another upgrade has claimed")
-    assert (await eu.weight.percent(), await us.weight.percent()) == (0, 100)
+    assert (await eu.weight.compute_percent(), await us.weight.compute_percent()) == (0, 100)
     assert us.roll.plans == 1, "no pre-flight loads the nodes while the job waits for something else"
     await eu.rollouts.approve("eu", 5, by="ann")
     assert (await us.ended()).state is JobState.DONE
@@ -357,7 +365,7 @@ async def test_clients_are_not_moved_until_their_writes_have_arrived(
     await (us if source == "us" else eu).site.put("k", b"new")
     await eu.start(regions="us")
     await eu.waits_for(f"{source} still has to replicate 1 change")
-    assert await us.weight.percent() == (100 if source == "us" else 0)
+    assert await us.weight.compute_percent() == (100 if source == "us" else 0)
     eu.world.wires.meddle = lambda _from, _to, request: request
     assert (await eu.ended()).state is JobState.DONE
 
@@ -386,7 +394,7 @@ async def test_each_region_rolls_once_when_the_runner_is_replaced_at_every_reque
             seen.add(gist)
             await asyncio.shield(replace_runner())
             raise Unavailable("test.lost", "the answer is lost")
-        assert 100 in {await eu.weight.percent(), await us.weight.percent()}
+        assert 100 in {await eu.weight.compute_percent(), await us.weight.compute_percent()}
         return answer
 
     async def replace_runner() -> None:
@@ -407,8 +415,8 @@ async def test_region_refuses_a_waiver_that_its_consent_does_not_name(tmp_path: 
         with pytest.raises(PermissionDenied, match="waive"):
             await eu.agent.ask(region, wish)
         with pytest.raises(InvalidArgument, match="cannot be waived"):
-            await us.agent.allow(TARGET, by="bob", waivable=["all"])
-        await us.agent.allow(TARGET, by="bob", waivable=["disk"])
+            await us.agent.allow_upgrade(TARGET, by="bob", waivable=["all"])
+        await us.agent.allow_upgrade(TARGET, by="bob", waivable=["disk"])
         assert not (await eu.agent.ask(region, wish)).upgraded
 
 

@@ -14,7 +14,7 @@ from dwd.base.slo.objectives import Indicator, Objective
 from dwd.base.units import MIB
 from dwd.features.slo.core.burns import Burn
 from dwd.features.upgrade.core.values import FINALIZE, ROLLBACK, Phase, Stage
-from dwd.meta.core.absences import AbsenceKind, Notice, absence_command, absences
+from dwd.meta.core.absences import AbsenceKind, Notice, absence_command, list_absences
 from dwd.meta.core.control.job_rows import JobState, JobWish
 from dwd.meta.core.control.slo_counters.commands import TallySum
 from tests.support.fakes.upgrade_site import NEW, OLD, Flaws, Site
@@ -270,7 +270,7 @@ async def test_cancelling_stops_the_upgrade_and_keeps_an_operators_own_maintenan
     await refused("upgrade.not_running", site.desk.pause())
     await resumed(site)
     assert site.releases() == {NEW}
-    assert absences(site.control.topology(), AbsenceKind.MAINTENANCE)[NodeId(3)].notice.by == "eve"
+    assert list_absences(site.control.topology(), AbsenceKind.MAINTENANCE)[NodeId(3)].notice.by == "eve"
     await refused("upgrade.not_stopped", site.desk.resume(by="bob"))
 
 

@@ -63,10 +63,11 @@ def seen(first: pb.NodeStatusReply | None, second: pb.NodeStatusReply) -> Cluste
 def test_node_is_caught_up_once_it_has_applied_what_was_committed_when_it_returned() -> None:
     early = seen(told(N1, leads=True), told(N2, leads=False, applied=5))
     assert (
-        explain_not_caught_up(early, early.nodes["n2"], early.commits()) == "n2 is behind in the control group, group 1"
+        explain_not_caught_up(early, early.nodes["n2"], early.commit_indexes())
+        == "n2 is behind in the control group, group 1"
     )
     later = seen(told(N1, leads=True, applied=20, short=3), told(N2, leads=False))
-    assert not explain_not_caught_up(later, later.nodes["n2"], early.commits())
+    assert not explain_not_caught_up(later, later.nodes["n2"], early.commit_indexes())
     assert (explain_unhealthy(later), explain_pending_repair(later, 3)) == ("", "")
     assert explain_pending_repair(later) == "repair is pending for 3 blocks"
 
@@ -80,7 +81,7 @@ def test_nothing_counts_as_well_that_nobody_has_told() -> None:
 
 def test_a_deposed_leader_is_not_believed() -> None:
     snapshot = seen(told(N1, leads=True, applied=20, term=3), told(N2, leads=True, applied=5))
-    assert snapshot.commits() == {CONTROL_GROUP: 20, SHARD: 20}
+    assert snapshot.commit_indexes() == {CONTROL_GROUP: 20, SHARD: 20}
 
 
 def test_a_missing_device_and_a_quarantined_replica_keep_a_node_from_arriving() -> None:

@@ -10,7 +10,7 @@ import pytest
 
 from dwd.base.migrations import Description, Kind
 from dwd.base.releases import SERIES, Release
-from dwd.features.upgrade.core.status import Waits, describe_rollback, job_of, upgrade_status
+from dwd.features.upgrade.core.status import Waits, describe_rollback, find_upgrade_job, upgrade_status
 from dwd.features.upgrade.core.values import Phase, Upgrade, UpgradeSpec
 from dwd.meta.core.control.job_rows import JobState
 
@@ -83,4 +83,4 @@ def test_the_way_back_is_closed_when_the_upgrade_skipped_a_series() -> None:
 
 def test_the_newest_job_of_an_upgrade_counts() -> None:
     others: Any = [SimpleNamespace(job=9, kind="scrub"), SimpleNamespace(job=8, kind="upgrade.rollback")]
-    assert job_of([RUNNING, *others]) is others[1]
+    assert find_upgrade_job([RUNNING, *others]) is others[1]

@@ -10,7 +10,7 @@ from dwd.base.formats.advisories import Severity
 from dwd.features.vulnerabilities.core.external import read
 from dwd.features.vulnerabilities.core.matcher import evaluate
 from dwd.features.vulnerabilities.core.nvd import Cve
-from dwd.features.vulnerabilities.core.reports import sarif
+from dwd.features.vulnerabilities.core.reports import render_sarif
 from dwd.features.vulnerabilities.core.values import Advisory, AdvisorySet, Component, Scan
 from tests.support.fakes.advisory_sources import advisories, cve, cve_without_cpe, osv
 
@@ -89,5 +89,5 @@ def test_package_is_not_clean_when_osv_names_only_commits() -> None:
 def test_scan_names_the_packages_whose_libraries_it_cannot_see() -> None:
     found = scan(None, Component(name="grpcio", version="1"))
     (note,) = found.notes
-    assert note.encode() in sarif(found)
+    assert note.encode() in render_sarif(found)
     assert "inside grpcio were not checked" in note

@@ -22,7 +22,7 @@ from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.jobs.leased import JobOptions
 from dwd.meta.jobs.store import JobStore
 from dwd.runtime.observability.metrics import Gauge, Key, instruments
-from dwd.runtime.silence import note_progress
+from dwd.runtime.silence import record_progress
 from tests.support.fakes.job_cluster import OPTIONS, JobCluster, JobNode
 from tests.support.fakes.virtual_time import run_mortally
 from tests.unit.meta.jobs.counting import STEPS, Counting, Meet, all_pieces, pieces
@@ -264,7 +264,7 @@ def test_step_is_not_stalled_while_its_transfer_moves() -> None:
     async def meets(job: RunningJob) -> None:
         while pauses:
             await asyncio.sleep(pauses.pop())
-            note_progress()
+            record_progress()
 
     async def story(cluster: JobCluster, job: JobId) -> None:
         assert (await cluster.over(job)).attempts == 1

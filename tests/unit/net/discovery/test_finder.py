@@ -146,7 +146,9 @@ async def test_a_leader_that_does_not_know_this_nodes_address_is_told(places: Pl
 async def test_contradictions_are_checked_though_there_is_a_leader(places: Places, tmp_path: Path) -> None:
     one, two, _ = dwellers(places, tmp_path)
     one.leader = True
-    one.whereabouts.learn(Hint(node=TWO, address="two:0", incarnation=1))  # an old word, from before it came back
+    one.whereabouts.record_announcement(
+        Hint(node=TWO, address="two:0", incarnation=1)
+    )  # an old word, from before it came back
     await one.finder.work()
     assert one.believes(TWO) == two.address
 

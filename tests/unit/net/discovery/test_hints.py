@@ -37,20 +37,20 @@ def hints() -> Hints:
 
 def test_a_nodes_own_word_comes_before_what_control_says(hints: Hints) -> None:
     assert hints.address(OTHER) == "b:1"
-    assert hints.learn(hint("b:2", 5))
+    assert hints.record_announcement(hint("b:2", 5))
     assert hints.address(OTHER) == "b:2"
     assert hints.address(THIRD) == "c:1"
 
 
 def test_the_higher_incarnation_wins_whatever_came_last(hints: Hints) -> None:
-    hints.learn(hint("b:3", 6))
-    assert not hints.learn(hint("b:2", 5))
+    hints.record_announcement(hint("b:3", 6))
+    assert not hints.record_announcement(hint("b:2", 5))
     assert hints.address(OTHER) == "b:3"
 
 
 def test_unknown_nodes_and_the_node_itself_have_no_hints(hints: Hints) -> None:
-    assert not hints.learn(hint("x:1", 5, NodeId(9)))
-    assert not hints.learn(hint("x:1", 5, OWN))
+    assert not hints.record_announcement(hint("x:1", 5, NodeId(9)))
+    assert not hints.record_announcement(hint("x:1", 5, OWN))
     hints.add_reported_address(NodeId(9), "x:1")
     hints.add_reported_address(OWN, "x:1")
     assert hints.list_hints() == ()
@@ -60,7 +60,7 @@ def test_unknown_nodes_and_the_node_itself_have_no_hints(hints: Hints) -> None:
 
 
 def test_a_removed_node_is_forgotten(hints: Hints) -> None:
-    hints.learn(hint("b:2", 5))
+    hints.record_announcement(hint("b:2", 5))
     hints.add_reported_address(OTHER, "b:9")
     hints.set_committed({OWN: "a:1", THIRD: "c:1"})
     assert hints.list_hints() == ()
@@ -70,22 +70,22 @@ def test_a_removed_node_is_forgotten(hints: Hints) -> None:
 
 
 def test_control_wins_again_once_it_has_caught_up_and_goes_on(hints: Hints) -> None:
-    hints.learn(hint("b:2", 5))
+    hints.record_announcement(hint("b:2", 5))
     hints.set_committed({**COMMITTED, THIRD: "c:2"})
     assert hints.address(OTHER) == "b:2", "control still says what it said before the word"
     hints.set_committed({**COMMITTED, OTHER: "b:2"})
-    assert hints.uncommitted() == ()
+    assert hints.list_uncommitted() == ()
     hints.set_committed({**COMMITTED, OTHER: "b:3"})
     assert hints.address(OTHER) == "b:3"
 
 
 def test_a_word_that_differs_from_a_newer_commit_is_asked_about(hints: Hints) -> None:
     """Control went from one address past the hint to another: nobody here knows which of the two is newer."""
-    hints.learn(hint("b:2", 5))
+    hints.record_announcement(hint("b:2", 5))
     hints.set_committed({**COMMITTED, OTHER: "b:3"})
     assert hints.list_ambiguous_nodes() == (OTHER,)
     assert hints.list_addresses(OTHER) == ("b:2", "b:3")
-    hints.learn(hint("b:3", 6))
+    hints.record_announcement(hint("b:3", 6))
     assert hints.list_ambiguous_nodes() == ()
 
 
@@ -94,7 +94,7 @@ def test_what_others_say_is_asked_about_and_never_used(hints: Hints) -> None:
         hints.add_reported_address(OTHER, f"lie:{number + 1}")
     assert hints.address(OTHER) == "b:1"
     assert len(hints.list_addresses(OTHER)) == 1 + LEADS_MAX
-    hints.drop_leads()
+    hints.clear_reported_addresses()
     assert hints.list_addresses(OTHER) == ("b:1",)
 
 
@@ -146,7 +146,7 @@ def test_what_is_no_address_is_none(bad: str) -> None:
 
 
 def test_a_round_asks_every_place_once_and_in_the_end_all(hints: Hints) -> None:
-    hints.learn(hint("b:2", 5))
+    hints.record_announcement(hint("b:2", 5))
     assert list_address_candidates(hints, hints.nodes(), ("seed:1", "c:1", "seed:1")) == (
         Candidate(address="b:2", node=OTHER),
         Candidate(address="b:1", node=OTHER),

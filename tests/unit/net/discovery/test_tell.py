@@ -57,7 +57,7 @@ async def hosts(world: World, tmp_path: Path) -> list[Host]:
 
 async def test_a_node_tells_where_it_is_and_is_told(hosts: list[Host]) -> None:
     one, two = hosts
-    one.whereabouts.learn(Hint(node=THREE, address="three:2", incarnation=7))
+    one.whereabouts.record_announcement(Hint(node=THREE, address="three:2", incarnation=7))
     told = await two.telling.tell(two.own, ONE, one.address, seconds=SECONDS)
     assert told.answered == one.own
     assert told.heard == (

@@ -7,7 +7,7 @@ import ssl
 import pytest
 
 from dwd.net.http.cipher_order import prefer_aes_128
-from dwd.net.http.tls import server_context
+from dwd.net.http.tls import new_server_context
 from dwd.runtime.tls_transport import lacks_shared_openssl
 
 
@@ -16,7 +16,7 @@ def list_suites(context: ssl.SSLContext) -> list[str]:
 
 
 def test_server_prefers_aes_128_and_offers_the_same_suites():
-    context, usual = server_context(), list_suites(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER))
+    context, usual = new_server_context(), list_suites(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER))
     if lacks_shared_openssl() or len(usual) != 3:
         pytest.skip("this OpenSSL keeps its own order")
     assert list_suites(context)[0] == "TLS_AES_128_GCM_SHA256"

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from dwd.base.errors import PermissionDenied, Unavailable
-from dwd.net.http.egress import PRIVATE, EgressPolicy, permitted_addresses, posted
+from dwd.net.http.egress import PRIVATE, EgressPolicy, posted, resolve_permitted
 from tests.support.fakes.vendors import Slack
 
 EVERYTHING = EgressPolicy(networks=(ip_network("0.0.0.0/0"), ip_network("::/0")))
@@ -45,7 +45,7 @@ def test_reserved_address_is_not_public_on_any_python(address: str) -> None:
 @pytest.mark.parametrize("host", ["localhost", "2130706433", "0x7f.1", "127.1", "::ffff:7f00:1", "::7f00:1"])
 async def test_no_spelling_of_loopback_passes(host: str) -> None:
     with pytest.raises((PermissionDenied, Unavailable)):
-        await permitted_addresses(host, 80, EgressPolicy())
+        await resolve_permitted(host, 80, EgressPolicy())
 
 
 async def test_only_the_address_that_was_checked_is_dialled(monkeypatch: pytest.MonkeyPatch) -> None:

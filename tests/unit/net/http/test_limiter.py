@@ -90,20 +90,20 @@ def test_a_head_has_its_time_from_the_beginning_and_again_on_a_connection_that_i
     used.mark_busy()
     door.clock.advance(9)
     used.mark_idle()
-    door.gate.sweep()
+    door.gate.close_overdue()
     assert not door.cut
     door.clock.advance(5)
-    door.gate.sweep()
+    door.gate.close_overdue()
     assert door.cut == [("silent", TIMED_OUT)]
     assert silent.left
     door.clock.advance(60)
-    door.gate.sweep()
+    door.gate.close_overdue()
     used.received(1)
     door.clock.advance(9)
     used.received(1)  # a byte now and then does not help
-    door.gate.sweep()
+    door.gate.close_overdue()
     door.clock.advance(2)
-    door.gate.sweep()
+    door.gate.close_overdue()
     assert door.cut == [("silent", TIMED_OUT), ("used", TIMED_OUT)]
 
 

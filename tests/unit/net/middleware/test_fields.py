@@ -10,13 +10,13 @@ import pytest
 from google.protobuf import message_factory
 
 from dwd.api.admin.rpc.middleware.calls import effect_of, populate_request
-from dwd.api.admin.rpc.middleware.fields import AUDITED, audited_fields
+from dwd.api.admin.rpc.middleware.fields import AUDITED, encode_audited_fields
 from dwd.api.plugins.access import PREFIX
 from dwd.api.plugins.registry import AUDITED_FIELDS, METHODS, method_descriptor
 from dwd.base.formats.audit.events import Outcome, encode_event
 from dwd.base.redaction import SECRET_NAME
 from dwd.base.remarks import sanitize_remark
-from dwd.features.audit.recording.hook.request_auditor import event_of
+from dwd.features.audit.recording.hook.request_auditor import build_audit_event
 from dwd.net.middleware.request import Effect, Interface, Request
 from dwd.pb.admin.v1 import alert_channels_pb2, jobs_pb2
 from dwd.pb.admin.v1.jobs_pb2 import StartJobRequest
@@ -53,7 +53,7 @@ def test_no_record_of_any_method_holds_a_secret() -> None:
         fill(message)
         request = Request(door=Interface.GRPC, action=name, effect=Effect.ADMIN, headers={"authorization": "hush"})
         populate_request(request, message)
-        body = encode_event(event_of(request, Outcome.OK, 0))
+        body = encode_event(build_audit_event(request, Outcome.OK, 0))
         assert b"hush" not in body, name
         assert b"aHVzaA" not in body, name
         told += b"plain" in body
@@ -63,13 +63,17 @@ def test_no_record_of_any_method_holds_a_secret() -> None:
 
 def test_secret_in_a_harmless_field_is_taken_out() -> None:
     channel = alert_channels_pb2.AddAlertChannelRequest(endpoint="https://ann:hush@host:1/hush?hush", name="token=hush")
-    assert json.loads(audited_fields(channel)) == {"name": "token=[redacted]", "endpoint": "https://host:1"}
+    assert json.loads(encode_audited_fields(channel)) == {"name": "token=[redacted]", "endpoint": "https://host:1"}
     job = jobs_pb2.StartJobRequest(kind="bucket.empty", arguments={"bucket": "b"}, force=True)
-    assert json.loads(audited_fields(job)) == {"kind": "bucket.empty", "arguments": {"bucket": "b"}, "force": True}
+    assert json.loads(encode_audited_fields(job)) == {
+        "kind": "bucket.empty",
+        "arguments": {"bucket": "b"},
+        "force": True,
+    }
 
 
 def test_secret_that_is_given_as_a_plain_parameter_of_a_runbook_is_not_told() -> None:
-    assert "hush" not in audited_fields(RunbookOrder(parameters={"pin": "hush"}))
+    assert "hush" not in encode_audited_fields(RunbookOrder(parameters={"pin": "hush"}))
 
 
 def test_method_that_sounds_like_a_change_is_recorded() -> None:
@@ -81,7 +85,7 @@ def test_method_that_sounds_like_a_change_is_recorded() -> None:
 def test_only_the_known_arguments_of_a_job_are_told() -> None:
     job = jobs_pb2.StartJobRequest(arguments={"bucket": "b", "pw": "hush", "hush": "", "reason": "see token=hush"})
     told = {"bucket": "b", "reason": "see token=[redacted]", "[redacted]": "2 more"}
-    assert json.loads(audited_fields(job)) == {"arguments": told}
+    assert json.loads(encode_audited_fields(job)) == {"arguments": told}
 
 
 @pytest.mark.parametrize(
@@ -98,14 +102,14 @@ def test_only_the_known_arguments_of_a_job_are_told() -> None:
     ],
 )
 def test_reason_loses_what_looks_like_a_secret(typed: str, kept: str) -> None:
-    told = json.loads(audited_fields(StartJobRequest(arguments={"reason": typed})))
+    told = json.loads(encode_audited_fields(StartJobRequest(arguments={"reason": typed})))
     assert told["arguments"]["reason"] == sanitize_remark(typed, "test.reason") == (kept or typed)
 
 
 def test_key_that_a_stranger_chose_is_cut() -> None:
-    assert len(event_of(Request(door=Interface.S3, key="k" * 8_000), Outcome.FAILED, 0).target) == 1_024
+    assert len(build_audit_event(Request(door=Interface.S3, key="k" * 8_000), Outcome.FAILED, 0).target) == 1_024
 
 
 def test_fields_that_a_feature_declares_are_recorded() -> None:
-    assert "ops" in audited_fields(alert_channels_pb2.OpsGenieOptions(teams=["ops"]))
-    assert "5m" in audited_fields(StartJobRequest(arguments={"soak": "5m"}))
+    assert "ops" in encode_audited_fields(alert_channels_pb2.OpsGenieOptions(teams=["ops"]))
+    assert "5m" in encode_audited_fields(StartJobRequest(arguments={"soak": "5m"}))

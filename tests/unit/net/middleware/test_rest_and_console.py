@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dwd.meta.core.control.rows import TokenRole
-from dwd.net.keys.api_tokens import id_of
+from dwd.net.keys.api_tokens import parse_token_id
 from tests.support.fakes.rest import rest
 from tests.unit.api.console.rig import Browser, Rig
 from tests.unit.net.middleware.conftest import Watched
@@ -22,14 +22,14 @@ async def test_blobs_are_checked_recorded_and_closed_without_the_trail(watched: 
             "rest:get_blobs strict k ok",
             "rest:get_blobs strict forbidden refused test.forbidden",
         }
-        assert {(one.user, one.credential) for one in watched.trail.acts} == {("user/ann", id_of(api.word))}
+        assert {(one.user, one.credential) for one in watched.trail.acts} == {("user/ann", parse_token_id(api.word))}
         watched.trail.quorum = False
         assert (await api.call("GET", f"{BLOBS}/k")).status == 503
         for verb in ("get", "delete"):
             assert b"audit.unavailable" in (await api.call("POST", f"{BLOBS}:{verb}", {"keys": ["k"]})).body
         watched.trail.quorum = True
         assert (await api.call("GET", f"{BLOBS}/k")).body == b"content"
-        watched.locked.add(id_of(api.word) or "")
+        watched.locked.add(parse_token_id(api.word) or "")
         assert (await api.call("GET", f"{BLOBS}/k")).status == 403
         assert (await api.call("GET", "/health", token="")).status != 403
 
@@ -38,14 +38,14 @@ async def test_sign_ins_acts_and_refusals_of_the_console_are_recorded(watched: W
     async with rest(middleware=watched.middleware) as api:
         rig, word = Rig(api, middleware=watched.middleware), api.tokens.add(TokenRole.ADMIN)
         await Browser(api).sign_in(user="test", key=word[:-4] + "xxxx")
-        assert watched.trail.acts[-1].credential == id_of(word)
+        assert watched.trail.acts[-1].credential == parse_token_id(word)
         ann, eve = await rig.signed_in(), await rig.signed_in("eve")
         await ann.get()
         await ann.post("/ui", action="create", name="new")
         await eve.post("/ui", action="create", name="hers")
         await ann.post("/ui", {"X-CSRF-Token": "forged"}, action="create", name="forged")
         await ann.post("/ui/sign-out")
-        watched.locked.add(id_of(word) or "")
+        watched.locked.add(parse_token_id(word) or "")
         assert (await Browser(api).sign_in(user="test", key=word)).status == 403
     assert list(zip((one.user for one in watched.trail.acts), watched.news(), strict=True)) == [
         ("", "console:SignIn refused console.wrong_key"),

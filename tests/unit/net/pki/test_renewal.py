@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dwd.net.pki.renewal import RENEW_AT, SLACK, Alarm, Life, alarm_of, is_due
+from dwd.net.pki.renewal import RENEW_AT, SLACK, Alarm, Life, get_expiry_alarm, is_due
 
 DAY = 86_400_000
 LASTING = timedelta(days=90)
@@ -46,7 +46,7 @@ def test_a_certificate_is_due_before_anybody_is_alarmed(minutes: int, part: floa
     begins = 1_000 * DAY
     life = Life(begins_unix_ms=begins - 600_000, ends_unix_ms=begins + int(lasting.total_seconds() * 1000))
     now = begins + int(part * lasting.total_seconds() * 1000)
-    if alarm_of(life, now) is not Alarm.NONE:
+    if get_expiry_alarm(life, now) is not Alarm.NONE:
         assert is_due(life, FOREVER, lasting, now) or life.seconds_left(now) <= 0 or FOREVER.ends_unix_ms < now
 
 
@@ -55,13 +55,13 @@ def test_a_certificate_is_due_before_anybody_is_alarmed(minutes: int, part: floa
     [(22, Alarm.NONE), (21, Alarm.SOON), (7.5, Alarm.SOON), (7, Alarm.URGENT), (0, Alarm.EXPIRED), (-1, Alarm.EXPIRED)],
 )
 def test_alarms_come_at_21_and_7_days(days: float, alarm: Alarm) -> None:
-    assert alarm_of(ending_in(days), 1_000 * DAY) is alarm
-    assert alarm_of(ending_in(days, life=7_300), 1_000 * DAY) is alarm
+    assert get_expiry_alarm(ending_in(days), 1_000 * DAY) is alarm
+    assert get_expiry_alarm(ending_in(days, life=7_300), 1_000 * DAY) is alarm
 
 
 def test_a_life_of_a_minute_alarms_within_it() -> None:
     minute = Life(begins_unix_ms=-600_000, ends_unix_ms=60_000)
-    assert [alarm_of(minute, at) for at in (0, 39_999, 46_000, 56_000, 60_000)] == [
+    assert [get_expiry_alarm(minute, at) for at in (0, 39_999, 46_000, 56_000, 60_000)] == [
         Alarm.NONE,
         Alarm.NONE,
         Alarm.SOON,

@@ -9,31 +9,38 @@ from dwd.base.ids import NodeId
 from dwd.net.pki import identity
 from dwd.net.pki.authority import create_authority
 from dwd.net.pki.credentials import generate_key_and_csr
-from dwd.net.pki.trust import AUTHORITIES_MAX, authorities_of, authority_name, authority_names, bundle_of, find_issuer
+from dwd.net.pki.trust import (
+    AUTHORITIES_MAX,
+    authority_name,
+    authority_names,
+    build_ca_bundle,
+    find_issuer,
+    parse_ca_bundle,
+)
 
 
 def test_a_bundle_holds_each_authority_once_in_order(authority, clock) -> None:
     other = create_authority(authority.cluster_id, clock=clock)
-    bundle = bundle_of((other.certificate, authority.certificate, b"\n" + other.certificate))
+    bundle = build_ca_bundle((other.certificate, authority.certificate, b"\n" + other.certificate))
     assert authority_names(bundle) == (authority_name(other.certificate), authority_name(authority.certificate))
 
 
 @pytest.mark.parametrize("content", [b"", b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"])
 def test_what_is_no_bundle_is_refused(content) -> None:
     with pytest.raises(Unauthenticated):
-        authorities_of(content)
+        parse_ca_bundle(content)
 
 
 def test_a_bundle_is_bounded(authority, clock) -> None:
     many = [create_authority(authority.cluster_id, clock=clock).certificate for _ in range(AUTHORITIES_MAX + 1)]
     with pytest.raises(Unauthenticated):
-        authorities_of(b"".join(many))
+        parse_ca_bundle(b"".join(many))
 
 
 def test_the_issuer_is_found_wherever_it_stands(authority, clock) -> None:
     other = create_authority(authority.cluster_id, clock=clock)
     signed = authority.sign_node(generate_key_and_csr().request, NodeId(1), clock=clock)
-    found = find_issuer(signed, bundle_of((other.certificate, authority.certificate)))
+    found = find_issuer(signed, build_ca_bundle((other.certificate, authority.certificate)))
     assert found is not None
     assert authority_name(found) == authority_name(authority.certificate)
     assert find_issuer(signed, other.certificate) is None

@@ -134,9 +134,9 @@ async def test_small_packets_are_used_when_large_ones_get_lost(net: Net) -> None
 
 async def test_a_node_keeps_its_route_when_it_is_sound_dead_or_slow(net: Net, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(table, "TEST_SECONDS", SECONDS)
-    assert await net.routes[A].test(B) == DIRECT
+    assert await net.routes[A].probe_node(B) == DIRECT
     await net.servers[B].stop(0)
-    assert await net.routes[A].test(B) is None
+    assert await net.routes[A].probe_node(B) is None
     answers = Routes._probe_route
 
     async def slowly(routes: Routes, node: NodeId, route: Route, **more: bool) -> bool:
@@ -144,7 +144,7 @@ async def test_a_node_keeps_its_route_when_it_is_sound_dead_or_slow(net: Net, mo
         return await answers(routes, node, route, **more)
 
     monkeypatch.setattr(Routes, "_probe_route", slowly)
-    assert await net.routes[A].test(C) == DIRECT
+    assert await net.routes[A].probe_node(C) == DIRECT
     assert not net.routes[A].detours()
 
 
@@ -159,9 +159,9 @@ async def test_a_detour_outlasts_failed_handshakes_while_its_open_connection_wor
     net.cut(A, B, D)
     await net.finds(A, B, Route(via=C))
     monkeypatch.setattr(Routes, "_probe_route", fail_handshake)
-    assert await net.routes[A].test(B) == Route(via=C)
+    assert await net.routes[A].probe_node(B) == Route(via=C)
     await net.servers[B].stop(0)
-    assert await net.routes[A].test(B) is None
+    assert await net.routes[A].probe_node(B) is None
     assert B not in net.routes[A].detours()
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from dwd.api.s3.document_buffers import DOCUMENTS
 from dwd.base.units import GIB, MIB
-from dwd.node.config.descriptors import fd_budget
+from dwd.node.config.descriptors import compute_fd_budget
 from dwd.node.config.settings import Settings
 from dwd.node.objects import limit_upload_memory
 from dwd.node.serving.gateway_options import gateway_options
@@ -30,14 +30,14 @@ def test_limits_of_one_process(
 ) -> None:
     monkeypatch.setattr("dwd.runtime.resources.memory_bytes", lambda: memory)
     settings = Settings.model_validate({"gateway": {"workers": workers}, "limits": limits})
-    options = gateway_options(settings, fd_budget(settings, 65_536).s3, None, among=max(1, workers))
+    options = gateway_options(settings, compute_fd_budget(settings, 65_536).s3, None, among=max(1, workers))
     gate = options.gate
     assert (gate.connections, gate.per_address, gate.transfers, options.requests_max) == expected
 
 
 def test_defaults_grow_only_into_spare_descriptors(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("dwd.runtime.resources.memory_bytes", lambda: 64 * GIB)
-    budget = fd_budget(Settings(), 12_000)
+    budget = compute_fd_budget(Settings(), 12_000)
     assert (budget.is_too_low, budget.grpc) == (False, 2_048)
     assert 11_998 <= budget.store + budget.s3 + budget.grpc + budget.admin + budget.sql <= 12_000
 

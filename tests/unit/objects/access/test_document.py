@@ -68,7 +68,7 @@ def test_colon_inside_a_variable_does_not_part_an_arn() -> None:
         ("arn:aws:s3:::ann:c", ("bob",), False),
     ):
         facts = {"aws:sourcearn": (value,), "aws:username": user}
-        assert condition.holds(Context(lambda key, facts=facts: facts.get(key, ()))) is holds
+        assert condition.is_satisfied(Context(lambda key, facts=facts: facts.get(key, ()))) is holds
 
 
 @pytest.mark.parametrize(

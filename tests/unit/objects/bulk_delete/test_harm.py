@@ -19,7 +19,7 @@ from dwd.meta.core.shard.queries import ListUploads
 from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.meta.jobs.kinds import JobKind
 from dwd.objects.bulk_delete.core.spec import EMPTY
-from dwd.objects.bulk_delete.job import emptying_kinds
+from dwd.objects.bulk_delete.job import build_bulk_delete_kinds
 from tests.support.fakes.job_cluster import JobCluster, JobNode
 from tests.support.jobs.harness import Scenario, survive
 from tests.support.objects.bulk_delete import NOBODY, TwoShards, epoch, held, owner, put
@@ -41,7 +41,7 @@ def prepare(cluster: JobCluster) -> None:
 
 
 def kinds(node: JobNode) -> Sequence[JobKind]:
-    return emptying_kinds(cast("MetaClient", TwoShards(node)), node.clock)
+    return build_bulk_delete_kinds(cast("MetaClient", TwoShards(node)), node.clock)
 
 
 def check(cluster: JobCluster, row: JobRow) -> None:

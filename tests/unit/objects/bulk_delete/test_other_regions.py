@@ -28,7 +28,7 @@ async def empty(site: Site, when_blocked: Callable[[], None] = lambda: None) -> 
             when_blocked()
         await asyncio.sleep(seconds)
 
-    kind = EmptyingKind(EMPTY, site.meta, site.clock, site.parts.failover.gate.pending_senders)
+    kind = EmptyingKind(EMPTY, site.meta, site.clock, site.parts.failover.gate.find_pending_senders)
     job = SoloJob(await kind.plan({"bucket": BUCKET}, force=False), {"bucket": BUCKET})
     with patch.multiple(job, wait=wait, shard=partial(site.meta.shard, deadline=site.soon() + 100)):
         await kind.run(job)

@@ -14,7 +14,7 @@ import pytest
 
 from dwd.base.errors import Conflict, Unavailable
 from dwd.base.ids import stamp_ms, stamp_of
-from dwd.base.limits import reserve_of
+from dwd.base.limits import disk_reserve_bytes
 from dwd.base.notifications import KIND, OFFERED, Event, RequestOrigin, encode_rules
 from dwd.base.units import GIB, TIB
 from dwd.base.versions import NULL_VERSION, Versioning
@@ -195,7 +195,7 @@ async def test_outbox_warns_and_then_stops_growing_when_the_disk_nears_its_reser
     seen = []
     for key, spare in zip("abcde", (GIB, 1_000, 0, 0, 100 * GIB), strict=True):
         await put(node, key * 900)
-        free[0] = 2 * reserve_of(TIB) + spare
+        free[0] = 2 * disk_reserve_bytes(TIB) + spare
         while await upkeep.work() is Progress.BUSY:
             pass
         seen.append((upkeep.fullness > 0.5, upkeep.backlog))

@@ -68,8 +68,8 @@ async def test_probe_is_kept_only_when_its_answers_were_understood() -> None:
     lacking = error("NotImplemented", status=501)
     answers = [STORED, Scripted(status=400), *[STORED] * 4, lacking, lacking, Scripted(status=204)]
     async with scripted(answers, store=MemoryFeatures()) as (bucket, seen):
-        assert await code_of(bucket.features("a/"), DwError) == "remote.refused"
-        assert await bucket.features("a/") == await bucket.features("b/") == frozenset()
+        assert await code_of(bucket.detect_features("a/"), DwError) == "remote.refused"
+        assert await bucket.detect_features("a/") == await bucket.detect_features("b/") == frozenset()
     assert (len(seen), seen[-1].method) == (len(answers), "DELETE")
 
 
@@ -85,7 +85,7 @@ async def test_write_is_checked_first_when_the_key_may_not_probe() -> None:
 
 async def test_probe_fails_when_the_key_loses_its_rights_meanwhile() -> None:
     async with scripted([STORED, error("AccessDenied", status=403)], store=MemoryFeatures()) as (bucket, _):
-        assert await code_of(bucket.features(""), DwError) == "remote.denied"
+        assert await code_of(bucket.detect_features(""), DwError) == "remote.denied"
 
 
 @pytest.mark.parametrize(("status", "deleted"), [(204, ["a", "b", "c"]), (403, ["a", ""])])
@@ -93,5 +93,5 @@ async def test_probe_deletes_its_versions_or_hides_them(status: int, deleted: li
     """Source: AWS DeleteObject, which only adds a delete marker unless it is given a version."""
     stored = [Scripted(headers={"x-amz-version-id": version}) for version in "abc"]
     async with scripted([*stored, Scripted(status=status)], store=MemoryFeatures()) as (bucket, seen):
-        await bucket.features("")
+        await bucket.detect_features("")
     assert [one.target.partition("versionId=")[2] for one in seen if one.method == "DELETE"] == deleted

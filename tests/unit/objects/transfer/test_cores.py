@@ -15,9 +15,9 @@ from dwd.objects.transfer.core.comparison import (
     MODIFIED,
     USER_METADATA_BYTES_MAX,
     SyncAction,
+    build_copy_headers,
     compare_head,
     compare_listed,
-    copied_headers,
     is_newer,
 )
 from dwd.objects.transfer.core.part_sizes import (
@@ -103,7 +103,7 @@ def test_objects_are_the_same_by_size_and_etag_or_by_the_etag_that_was_kept() ->
     other = an_object(etag="f")
     assert compare_listed(wanted, other) is SyncAction.ASK
     assert compare_head(wanted, other) is SyncAction.DIFFERS
-    kept = copied_headers(wanted, modified_unix_ms=1_500)
+    kept = build_copy_headers(wanted, modified_unix_ms=1_500)
     assert compare_head(wanted, an_object(etag="f", headers=kept)) is SyncAction.SAME
 
 
@@ -123,7 +123,7 @@ def test_copy_is_as_old_as_its_source_was() -> None:
 
 def test_source_whose_etag_only_looks_like_a_digest_is_known_by_what_was_kept() -> None:
     source = an_object(etag="a" * 32, etag_is_digest=False)
-    copy = an_object(etag="b" * 32, headers=copied_headers(source, modified_unix_ms=1_500), modified_unix_ms=9_000)
+    copy = an_object(etag="b" * 32, headers=build_copy_headers(source, modified_unix_ms=1_500), modified_unix_ms=9_000)
     assert compare_head(source, copy) is SyncAction.SAME
     assert compare_head(an_object(etag="c" * 32), copy) is SyncAction.DIFFERS
     assert not is_newer(copy, an_object(etag="c" * 32, modified_unix_ms=2_500))
@@ -131,8 +131,8 @@ def test_source_whose_etag_only_looks_like_a_digest_is_known_by_what_was_kept() 
 
 def test_metadata_stays_whole_when_ours_has_no_room() -> None:
     full = ObjectHeaders(user={"a": "x" * (USER_METADATA_BYTES_MAX - 20)}, storage_class="GLACIER")
-    headers = copied_headers(an_object(headers=full), modified_unix_ms=1_500)
+    headers = build_copy_headers(an_object(headers=full), modified_unix_ms=1_500)
     assert headers.user == {**full.user, SOURCE_ETAG: "e"}
     assert headers.storage_class == ""
     own = ObjectHeaders(user={MODIFIED: "7"})
-    assert copied_headers(an_object(headers=own), modified_unix_ms=1_500).user == {MODIFIED: "7", SOURCE_ETAG: "e"}
+    assert build_copy_headers(an_object(headers=own), modified_unix_ms=1_500).user == {MODIFIED: "7", SOURCE_ETAG: "e"}

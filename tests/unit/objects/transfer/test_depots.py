@@ -39,7 +39,7 @@ from dwd.objects.s3client.ports import RemoteObject
 from dwd.objects.s3protocol.dates import parse_http_date
 from dwd.objects.values import CopySource, ObjectHeaders
 from dwd.runtime.clock import SystemClock
-from dwd.runtime.silence import note_progress
+from dwd.runtime.silence import record_progress
 from tests.support.fakes import short_blocks
 from tests.support.fakes.gateway import gateway
 from tests.support.fakes.in_flight import InFlight
@@ -344,7 +344,7 @@ async def test_healing_asks_no_device_for_blocks_there_and_lets_old_layouts_go(t
     page = await tiered.node.meta.read_group(SHARD, BlockPage(first=0, last=0xFFFF, limit=10), deadline=soon())
     assert {one.stored.layout_epoch for one in page.blocks} == {newest}
     assert len(queue) == 0
-    (state,) = await recount.recount([page.blocks[0].stored], verify=True, deadline=soon())
+    (state,) = await recount.fetch_block_states([page.blocks[0].stored], verify=True, deadline=soon())
     assert state.redundant
     assert await get(tiered, "k") == DATA
 
@@ -371,7 +371,7 @@ async def test_block_of_a_deleted_bucket_is_read_with_its_kept_key(tiered: TierN
 async def test_block_moves_both_ways_when_the_link_outlasts_every_deadline(tiered: TierNode, monkeypatch) -> None:
     def outlast_deadline(call):
         async def called(*arguments, **named):
-            note_progress()
+            record_progress()
             for _ in range(5):  # due timers run
                 await asyncio.sleep(0)
             return await call(*arguments, **named)

@@ -15,7 +15,7 @@ from dwd.objects.transfer import size_estimate
 from dwd.objects.transfer.core.comparison import MODIFIED
 from dwd.objects.transfer.core.progress import decode
 from dwd.objects.transfer.import_job import ImportKind
-from dwd.objects.transfer.mirror_job import prune
+from dwd.objects.transfer.mirror_job import prune_target
 from dwd.objects.transfer.sweep import TRIES, Sweep
 from dwd.objects.values import SOURCE_ETAG, CopySource, ObjectHeaders
 from dwd.runtime.pacing import TokenBucket
@@ -408,7 +408,7 @@ async def test_mirror_keeps_a_key_that_the_source_cannot_look_up_and_deletes_the
     await fill(sides.far, {"z": b""})
     await fill(sides.near, {"damaged": b"", "gone": b"", "z": b""})
     sides.far.find = AsyncMock(side_effect=[Busy("remote.slow_down", "503"), None])
-    tally = await prune(sides.far, sides.near, decode(b""), prefix="", alive=AsyncMock())
+    tally = await prune_target(sides.far, sides.near, decode(b""), prefix="", alive=AsyncMock())
     assert (set(await held(sides.near)), tally.troubles[0].key) == ({"damaged", "z"}, "damaged")
 
 

@@ -12,7 +12,7 @@ from dwd.base.errors import AlreadyExists, DwError, InvalidArgument, NotFound, S
 from dwd.base.ids import NodeId, ReplicaId
 from dwd.raft.core import configure
 from dwd.raft.core.configuration_codec import decode_configuration, encode_configuration
-from dwd.raft.core.configurations import halves_of
+from dwd.raft.core.configurations import list_voter_sets
 from dwd.raft.core.configure import apply_member_changes
 from dwd.raft.core.quorum import compute_quorum_index, holds_majority
 from dwd.raft.core.types import ChangeKind, Configuration, ConfigurationChange, Member, MemberRole
@@ -47,7 +47,7 @@ def test_old_and_new_decide_together_when_two_voters_change() -> None:
     present = members(3, learners=1)
     wanted = after(present, change(ChangeKind.PROMOTE, 4), change(ChangeKind.REMOVE, 2))
     both = configure.plan_next_configuration(present, wanted)
-    assert halves_of(both) == ((1, 3, 4), (1, 2, 3))
+    assert list_voter_sets(both) == ((1, 3, 4), (1, 2, 3))
     assert (both.leaving, voters(both)) == ((2,), [1, 3, 4])
     assert configure.finalize_joint(both) == wanted
 
@@ -56,7 +56,7 @@ def test_a_demoted_voter_votes_with_the_old_ones_when_joint() -> None:
     present = members(5)
     wanted = after(present, change(ChangeKind.DEMOTE, 4), change(ChangeKind.DEMOTE, 5))
     both = configure.plan_next_configuration(present, wanted)
-    assert halves_of(both) == ((1, 2, 3), (1, 2, 3, 4, 5))
+    assert list_voter_sets(both) == ((1, 2, 3), (1, 2, 3, 4, 5))
     assert both.leaving == ()
 
 
@@ -102,7 +102,11 @@ def test_two_decisions_share_a_voter_when_a_group_goes_from_old_to_new(
 ) -> None:
     """Whatever has a majority before, while joint, or after: its complement has none at the step beside it."""
     before, both = _voting(old), configure.plan_next_configuration(_voting(old), _voting(new))
-    steps = [halves_of(before), halves_of(both), halves_of(configure.finalize_joint(both) if both.is_joint else both)]
+    steps = [
+        list_voter_sets(before),
+        list_voter_sets(both),
+        list_voter_sets(configure.finalize_joint(both) if both.is_joint else both),
+    ]
     for one, other in pairwise(steps):
         if holds_majority(one, lambda replica: replica in has):
             assert not holds_majority(other, lambda replica: replica not in has)
@@ -116,7 +120,7 @@ def test_a_configuration_is_the_same_when_it_was_in_the_log(old: set[int], new: 
 
 @given(old=SETS, new=SETS, matches=st.lists(st.integers(0, 20), min_size=10, max_size=10))
 def test_an_index_is_agreed_when_both_halves_have_it(old: set[int], new: set[int], matches: list[int]) -> None:
-    halves = halves_of(configure.plan_next_configuration(_voting(old), _voting(new)))
+    halves = list_voter_sets(configure.plan_next_configuration(_voting(old), _voting(new)))
     agreed = compute_quorum_index(halves, lambda replica: matches[replica])
     assert holds_majority(halves, lambda replica: matches[replica] >= agreed)
     assert not holds_majority(halves, lambda replica: matches[replica] > agreed)

@@ -55,7 +55,7 @@ def test_log_view_equals_a_plain_list_when_worked_on(steps: list[tuple[str, int,
         assert view.last_stamp == view.last_index * 10
         assert view.cache_bytes == total_bytes(view.cached_from(0))
         assert [e.index for e in view.cached_from(0)] == list(range(view.cache_first, view.last_index + 1))
-        found, term = view.last_at_or_below(number, more)
+        found, term = view.find_last_at_or_below(number, more)
         assert found <= number
         if found >= base:
             assert model[found] == term <= more

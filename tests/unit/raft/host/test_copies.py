@@ -236,12 +236,12 @@ async def test_a_copy_and_its_hashes_go_when_nobody_read_them_for_a_while(bench:
     copies = bench.copies()
     await bench.take(copies, request(length=0))
     bench.clock.advance(copies_module.IDLE_SECONDS)
-    copies.sweep()
+    copies.delete_idle_copies()
     assert bench.files() == 2
     bench.clock.advance(1)
-    copies.sweep()
+    copies.delete_idle_copies()
     assert bench.files() == 0
-    copies.sweep()
+    copies.delete_idle_copies()
     assert copies.get_progress(GroupId(1), ReplicaId(2)) is None
 
 

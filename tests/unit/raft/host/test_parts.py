@@ -156,7 +156,7 @@ class TestPersister:
             persister.queue(write(1), partial(done.append, 1))
             persister.flush()
             await until(lambda: persister.refusal is not None, "the write to be refused")
-            persister.forget(GROUP)
+            persister.discard_writes(GROUP)
             log.full = False
             assert await drained(persister, lambda: done == [1])
             assert GROUP not in log.durable

@@ -19,9 +19,9 @@ def test_a_refusal_is_logged_once_a_minute_when_it_happens_all_the_time() -> Non
     rejections = RejectionLog(clock)
     with structlog.testing.capture_logs() as logs:
         for _ in range(1000):
-            rejections.note("stale", group=GroupId(1), source=ReplicaId(2), node=NodeId(3))
+            rejections.record_rejection("stale", group=GroupId(1), source=ReplicaId(2), node=NodeId(3))
         clock.advance(LOG_SECONDS)
-        rejections.note("stale", group=GroupId(1), source=ReplicaId(2), node=NodeId(3))
+        rejections.record_rejection("stale", group=GroupId(1), source=ReplicaId(2), node=NodeId(3))
     assert [line["count"] for line in logs] == [1, 1000]
 
 

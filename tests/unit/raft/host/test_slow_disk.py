@@ -120,5 +120,5 @@ async def test_a_leader_with_poor_links_hands_over(tmp_path: Path) -> None:
     async with TestCluster(tmp_path, 3) as cluster:
         leader = await cluster.leader()
         await cluster.put("a", "1")
-        leader.host.note_poor_links()
+        leader.host.report_poor_links()
         assert await cluster.leader(other_than=leader) is not leader

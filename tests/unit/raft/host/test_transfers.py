@@ -379,10 +379,10 @@ async def test_it_is_given_up_and_kept_for_later_when_the_sender_never_answers(b
     bench.change = change
     bench.transfers.start(bench.replica, bench.offer())
     await until(lambda: bench.abandoned == 1, "it to be given up")
-    bench.transfers.sweep()
+    bench.transfers.delete_expired_downloads()
     assert bench.remains().exists()
     bench.clock.advance(transfers_module.REMAINS_SECONDS + 1)
-    bench.transfers.sweep()
+    bench.transfers.delete_expired_downloads()
     assert not bench.remains().exists()
 
 

@@ -52,7 +52,7 @@ async def test_same_epoch_is_accepted_without_a_word(tmp_path: Path) -> None:
 
 async def test_older_epoch_is_refused_and_its_sender_is_to_be_told(tmp_path: Path) -> None:
     epochs = Home(tmp_path).open()
-    await epochs.prepare(order())
+    await epochs.store_order(order())
     await epochs.commit(order())
     assert epochs.current == LATER
     assert await epochs.check_peer_epoch(PEER, 0) is EpochAction.REFUSE_OLD
@@ -83,7 +83,7 @@ async def test_node_with_replicas_is_fenced_by_a_later_epoch_until_it_is_wiped(t
 
 async def test_survivor_that_hears_the_new_epoch_first_carries_its_order_out(tmp_path: Path) -> None:
     home = Home(tmp_path)
-    await home.open().prepare(order())
+    await home.open().store_order(order())
     epochs = home.open()
     assert epochs.order == order()
     assert await epochs.check_peer_epoch(PEER, LATER) is EpochAction.ACCEPT
@@ -94,7 +94,7 @@ async def test_survivor_that_hears_the_new_epoch_first_carries_its_order_out(tmp
 async def test_another_order_s_epoch_fences_also_whoever_has_one(tmp_path: Path) -> None:
     home = Home(tmp_path)
     epochs = home.open()
-    await epochs.prepare(order())
+    await epochs.store_order(order())
     assert await epochs.check_peer_epoch(PEER, LATER + 1) is EpochAction.REFUSE
     assert len(home.ended) == 1
 
@@ -102,9 +102,9 @@ async def test_another_order_s_epoch_fences_also_whoever_has_one(tmp_path: Path)
 async def test_order_is_refused_when_it_begins_at_another_epoch(tmp_path: Path) -> None:
     epochs = Home(tmp_path).open()
     with pytest.raises(Conflict):
-        await epochs.prepare(order(start=5))
-    await epochs.prepare(order())
-    await epochs.prepare(order(epoch=LATER + 1))
+        await epochs.store_order(order(start=5))
+    await epochs.store_order(order())
+    await epochs.store_order(order(epoch=LATER + 1))
     assert epochs.order == order(epoch=LATER + 1), "nobody acted on the first: a newer one takes its place"
 
 

@@ -46,7 +46,9 @@ async def make_both(world: World, second_owner: Caller = USER) -> None:
 async def clash_is_known(world: World) -> None:
     world.wires.heal()
     for site in world.sites[1:]:
-        await world.eventually(lambda site=site: site.parts.accounts.is_equal(world.sites[0].region, deadline=soon()))
+        await world.eventually(
+            lambda site=site: site.parts.accounts.has_same_accounts(world.sites[0].region, deadline=soon())
+        )
         assert (await site.meta.read(SumAccounts(), deadline=soon())).unsettled
 
 

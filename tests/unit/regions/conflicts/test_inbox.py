@@ -15,7 +15,7 @@ from dwd.features.compliance.classification.classifier import Classifier
 from dwd.features.compliance.classification.core.changes import Selector
 from dwd.meta.core.control.rows import Role
 from dwd.meta.core.shard.replication import conflict_commands
-from dwd.objects.context import fresh_bucket
+from dwd.objects.context import read_current_bucket
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import ObjectHeaders
 from dwd.regions.conflicts import inbox
@@ -41,7 +41,7 @@ async def test_both_sides_are_shown_and_a_stale_decision_is_refused(world: World
     for current, data in ((False, b"lost"), (True, b"won")):
         assert b"".join([part.chunk async for part in call(eu, "GetConflictSide", key="k", current=current)]) == data
 
-    row = await fresh_bucket(us.parts.objects, BUCKET, deadline=soon())
+    row = await read_current_bucket(us.parts.objects, BUCKET, deadline=soon())
     record = await inbox.find(us.meta, BUCKET, "k", None, deadline=soon())
     await us.put("k", b"won", headers=ObjectHeaders(user={"by": "bob"}))
     with pytest.raises(Conflict, match="was changed"):

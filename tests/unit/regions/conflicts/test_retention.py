@@ -13,7 +13,7 @@ from unittest.mock import patch
 
 import pytest
 
-from dwd.api.admin.rpc.lifecycle import quota_of
+from dwd.api.admin.rpc.lifecycle import read_quota
 from dwd.base.errors import PermissionDenied
 from dwd.base.regions import Region, RegionState
 from dwd.base.replication import REPLICATION, Replication, Rule, Strategy, encode_replication
@@ -490,7 +490,7 @@ def test_records_count_against_quotas_for_clients_alone(tmp_path: Path, holder: 
         await eu.meta.control(SetQuota(holder=holder, name=name, quota=Quota(bytes=LOST + WON)), deadline=eu.soon())
         await clash(eu, us, net)
         admin: Any = SimpleNamespace(meta=eu.meta, deadline=eu.soon)
-        shown = await quota_of(admin, holder, name)
+        shown = await read_quota(admin, holder, name)
         assert (shown.bytes, shown.objects) == (LOST + WON, 1)
         with pytest.raises(PermissionDenied, match=r"conflict records use 100 bytes.*dwctl geo conflict resolve"):
             await put(eu, 1, "refused")

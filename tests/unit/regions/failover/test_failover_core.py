@@ -96,7 +96,7 @@ def moved(charter: FederationConfig, move: int, ends: list[int], manner: Failove
     with suppress(Conflict, NotFound, SafetyRefused):
         return (
             lambda: transitions.begin(charter, record),
-            lambda: transitions.switch(charter, record.name),
+            lambda: transitions.switch_clients(charter, record.name),
             lambda: transitions.cancel(charter, record),
             lambda: transitions.fence(
                 charter,

@@ -221,7 +221,7 @@ async def test_removal_is_refused_while_something_would_be_lost(two: World, monk
 
 async def test_a_region_is_failed_over_unasked_only_when_nobody_hears_it(three: World) -> None:
     us = three.sites[1]
-    await us.parts.failover.change(lambda known: replace(known, auto_failover_seconds=1))
+    await us.parts.failover.change_config(lambda known: replace(known, auto_failover_seconds=1))
     three.wires.cut("eu", "us")
     await sees(three, us, Partition.SINGLE_LINK)
     assert not charter(us).failovers
@@ -237,7 +237,7 @@ async def test_a_region_is_failed_over_unasked_when_the_preferred_voter_does_not
         await ap.workers.remove(AutoFailover.name)  # in release 1.1 it would leave the failover to us
         await configure(eu, regions=["eu", "ap"], consistency="strong")
         await sees(world, us, Partition.NONE)
-        await us.parts.failover.change(lambda known: replace(known, auto_failover_seconds=1))
+        await us.parts.failover.change_config(lambda known: replace(known, auto_failover_seconds=1))
         for other in ("us", "ap"):
             world.wires.cut("eu", other)
         await until(lambda: charter(us).failovers)
@@ -386,7 +386,7 @@ async def test_the_rpo_is_corrected_by_what_the_region_took_while_it_was_cut_off
     await until(lambda: own(eu).epoch == 2)
     await eu.parts.sender.work()
     with pytest.raises(Unavailable, match="still counting"):
-        await eu.parts.sender.replicator(us.region, eu.meta.view.bucket(BUCKET)).send_version(
+        await eu.parts.sender.make_replicator(us.region, eu.meta.view.bucket(BUCKET)).send_version(
             Slot(key="a", name=NULL_VERSION)
         )
     eu.workers.resume(AutoFailover.name)

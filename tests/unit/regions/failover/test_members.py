@@ -55,7 +55,7 @@ async def as_newcomer(world: World) -> None:
     us = world.sites[1]
     await later()
     joined = replace(own(us), seeding=True, joined_unix_ms=CLOCK.unix_ms())
-    await us.parts.failover.change(lambda known: with_region(known, joined))
+    await us.parts.failover.change_config(lambda known: with_region(known, joined))
 
 
 async def test_a_removed_region_serves_only_its_operators_until_it_secedes(two: World) -> None:
@@ -64,7 +64,7 @@ async def test_a_removed_region_serves_only_its_operators_until_it_secedes(two: 
     with pytest.raises(Conflict, match="has not been notified"):
         await us.parts.paxos.secede(deadline=soon())
     two.wires.cut("eu", "us")
-    before = await eu.parts.failover.change(lambda known: transitions.remove(known, 2), without=2)
+    before = await eu.parts.failover.change_config(lambda known: transitions.remove(known, 2), without=2)
     two.wires.heal()
     await us.parts.gossip.work()
     await until(lambda: own(us).state is RegionState.REMOVED)
@@ -84,7 +84,9 @@ async def test_a_removed_region_serves_only_its_operators_until_it_secedes(two: 
 async def test_a_fenced_region_stays_closed_while_it_lacks_what_it_had_acknowledged(two: World) -> None:
     us = two.sites[1]
     await lose_in_us(two)
-    await us.parts.failover.change(lambda known: with_region(known, replace(us.region, state=RegionState.FENCED)))
+    await us.parts.failover.change_config(
+        lambda known: with_region(known, replace(us.region, state=RegionState.FENCED))
+    )
     controller = AutoFailover(us.parts.failover)
 
     async def opened() -> bool:

@@ -65,7 +65,7 @@ async def test_one_of_two_regions_goes_on_alone_and_the_other_learns_its_fate(tm
     async with clusters(tmp_path, "eu", "us") as world:
         await world.federate()
         eu, us = world.sites
-        before = await us.parts.paxos.federation(deadline=soon())
+        before = await us.parts.paxos.read_federation(deadline=soon())
         world.wires.cut("eu", "us")
         with pytest.raises(Unavailable):
             await change(eu, remove_us)

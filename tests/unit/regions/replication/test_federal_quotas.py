@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from dwd.api.admin.rpc.lifecycle import quota_of, set_quota
+from dwd.api.admin.rpc.lifecycle import read_quota, set_quota
 from dwd.meta.core.control.commands import Holder, Quota
 from dwd.objects import quotas
 from tests.support.fakes.meta_nodes import CLOCK, soon
@@ -22,7 +22,7 @@ async def test_each_object_of_a_user_counts_once_wherever_it_lies(
 ) -> None:
     async def used() -> list[tuple[int, int]]:
         await world.converge()
-        views = [await quota_of(one, Holder.USER, USER.user, all_regions=True) for one in admins]
+        views = [await read_quota(one, Holder.USER, USER.user, all_regions=True) for one in admins]
         return [(view.bytes, view.objects) for view in views]
 
     for name, value in {"FRESH_SECONDS": 0, "REST_SHARE": 0, "LOOK_SECONDS": PATIENCE_SECONDS}.items():
@@ -42,7 +42,7 @@ async def test_each_object_of_a_user_counts_once_wherever_it_lies(
         refused(await us.call("PUT", "/both/k", bytes(31)), 403, "QuotaExceeded")
 
         world.wires.cuts.add(("us", "eu"))  # what eu sends arrives, and is sent again and again
-        assert (await quota_of(admins[1], Holder.USER, USER.user, all_regions=True)).uncounted == 1
+        assert (await read_quota(admins[1], Holder.USER, USER.user, all_regions=True)).uncounted == 1
         for number, door in enumerate((us, eu)):
             await door.call("DELETE", "/both/old")
             refused(await door.call("PUT", f"/both/{number}", bytes(41)), 403)

@@ -23,7 +23,7 @@ from dwd.objects.core.names import parse_version
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import CompletedPart, ObjectHeaders, VersionRequest
 from dwd.regions.replication import send_queues, shard_config
-from dwd.regions.replication.lag import backlogs
+from dwd.regions.replication.lag import read_backlogs
 from dwd.regions.replication.messages import Offer, OfferPiece
 from tests.support.fakes import short_blocks
 from tests.support.fakes.meta_nodes import CLOCK, soon
@@ -255,7 +255,7 @@ async def test_others_pass_an_object_that_a_quota_refuses(world: World, monkeypa
     await eu.put("small", b"x")
     await world.eventually(lambda: us.get("small"))
     await until(lambda: eu.rows("SELECT 1 FROM debts WHERE parked"))
-    assert [one.parked for one in await backlogs(eu.meta, deadline=soon())] == [1]
+    assert [one.parked for one in await read_backlogs(eu.meta, deadline=soon())] == [1]
     await us.meta.control(SetQuota(holder=Holder.BUCKET, name=BUCKET, quota=NO_QUOTA), deadline=soon())
     await world.converge()
     assert await us.get("large") == bytes(100)
@@ -265,9 +265,9 @@ async def test_lag_counts_from_the_first_write_when_a_key_is_written_again(world
     eu, _ = world.sites
     world.wires.cut("eu", "us")
     await eu.put("k", b"1")
-    (first,) = await backlogs(eu.meta, deadline=soon())
+    (first,) = await read_backlogs(eu.meta, deadline=soon())
     await eu.put("k", b"123")
-    (second,) = await backlogs(eu.meta, deadline=soon())
+    (second,) = await read_backlogs(eu.meta, deadline=soon())
     assert second == replace(first, operations=1, bytes=3, newest=second.newest)
     assert second.newest > first.newest
 

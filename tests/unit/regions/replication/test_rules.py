@@ -11,7 +11,7 @@ from dwd.base.units import DAY_MS
 from dwd.base.versions import Versioning
 from dwd.regions.replication import shard_config
 from dwd.regions.replication.anti_entropy import Bookmark
-from dwd.regions.replication.lag import backlogs
+from dwd.regions.replication.lag import read_backlogs
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.regions import BUCKET, USER, federation
 from tests.support.fakes.waiting import until
@@ -86,7 +86,7 @@ async def test_lag_and_comparisons_go_on_when_one_bucket_has_unreadable_settings
         world.wires.cut("eu", "us")
         await eu.put("k", b"1")
         await eu.objects.set_document(USER, BUCKET, REPLICATION, b'{"later": 1}', deadline=soon())
-        assert [one.operations for one in await backlogs(eu.meta, deadline=soon())] == [1]
+        assert [one.operations for one in await read_backlogs(eu.meta, deadline=soon())] == [1]
         (found,), _ = await eu.parts.anti_entropy.compare(eu.region, us.region, Bookmark(), mend=False)
         assert "cannot read" in str(found.trouble)
 

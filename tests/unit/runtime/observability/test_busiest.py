@@ -86,7 +86,9 @@ def test_name_becomes_no_label_when_no_request_for_it_has_succeeded(gateway: Gat
 def test_node_names_no_more_buckets_when_its_workers_name_different_ones(gateway: Gateway) -> None:
     for worker in (1, 2):
         keys = [(("bucket", f"of-{worker}-{number}"), ("outcome", "ok")) for number in range(NAMED_MAX)]
-        IncrementMerger(gateway_worker=worker).absorb(Increments([(gateway.counter.declared, key, 1) for key in keys]))
+        IncrementMerger(gateway_worker=worker).merge_increments(
+            Increments([(gateway.counter.declared, key, 1) for key in keys])
+        )
     assert len(gateway.counts()) == NAMED_MAX + 1
     assert gateway.counts()[OTHER] == NAMED_MAX
 

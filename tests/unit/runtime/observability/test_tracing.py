@@ -17,7 +17,7 @@ from dwd.base.units import GIB, MIB
 from dwd.runtime.observability import sampling, tracing
 from dwd.runtime.observability.metrics import Exemplar
 from dwd.runtime.observability.otlp.sender import QUEUE_BYTES_MAX, Sender
-from dwd.runtime.observability.otlp.spans import spans_of
+from dwd.runtime.observability.otlp.spans import decode_spans
 from dwd.runtime.observability.sampling import KEPT_PER_SECOND_MAX, Kept, Sampler
 from tests.support.fakes.collector import collecting
 from tests.support.fakes.manual_clock import EPOCH_MS, ManualClock
@@ -54,7 +54,7 @@ class Gateway:
                 (span.end_time or 0) // 10**6 - EPOCH_MS,
                 span.status.description or "",
             )
-            for span in spans_of(self.kept[number], "n1", {2: "n2"})
+            for span in decode_spans(self.kept[number], "n1", {2: "n2"})
         ]
 
     def _take(self, kept: Kept) -> bool:
@@ -147,7 +147,7 @@ def test_trace_is_bounded_and_takes_nothing_from_tasks_that_outlive_it(gateway: 
             tracing.begin("blocks.write")
 
     gateway.serve(work, status=500)
-    root, *others = spans_of(gateway.kept[0], "n1", {})
+    root, *others = decode_spans(gateway.kept[0], "n1", {})
     assert (len(others), (root.attributes or {})["dwd.spans_dropped"]) == (tracing.SPANS_MAX, 10_000 - len(others))
     gateway.serve(lambda: inherited.append(contextvars.copy_context()))
     assert inherited[0].run(tracing.begin, "blocks.write") is None

@@ -116,7 +116,7 @@ class ClusterSettingsServicer(Servicer, settings_pb2_grpc.ClusterSettingsService
             changes=bool(plan.proposal.edits),
             effects=moves,
             notes=(*plan.notes, *describe_side_effects(self._context, plan.proposal)),
-            dangers=plan.proposal.dangers(),
+            dangers=plan.proposal.list_warnings(),
         )
 
 

@@ -8,7 +8,7 @@ from typing import Any
 
 from google.protobuf.message import Message
 
-from dwd.api.admin.rpc.middleware.fields import audited_fields
+from dwd.api.admin.rpc.middleware.fields import encode_audited_fields
 from dwd.api.plugins.access import EVERYBODY, PREFIX
 from dwd.api.plugins.registry import METHODS
 from dwd.net.middleware.chain import Middleware
@@ -55,7 +55,7 @@ def populate_request(request: Request, message: Message) -> None:
     if request.effect is Effect.WRITE:
         request.size = getattr(header, "size", 0)
     if request.effect in _WITH_FIELDS or request.action == "Browsing/ShareObject":
-        request.fields = audited_fields(message)
+        request.fields = encode_audited_fields(message)
     if request.effect not in OF_OBJECTS:
         request.target = next(
             (text for name in _TARGETS if (text := _get_text(header, name)) not in {"", request.bucket}), ""

@@ -15,7 +15,7 @@ from google.protobuf.message import Message
 
 from dwd.api.plugins.registry import AUDITED_FIELDS, AUDITED_JOB_ARGUMENTS
 from dwd.base.redaction import REDACTED, SECRET_NAME, redact_text
-from dwd.base.remarks import without_secrets
+from dwd.base.remarks import mask_secrets
 
 AUDITED = frozenset(
     "access action after arguments block bucket "  # noqa: SIM905 - a list would take a line for each  # stored text
@@ -41,7 +41,7 @@ _SECRET = re.compile(rf"{SECRET_NAME}$", re.IGNORECASE)
 _URL = re.compile(r"(://)(?:\S*@)?([^\s/?#]*)\S*")
 
 
-def audited_fields(message: Message) -> str:
+def encode_audited_fields(message: Message) -> str:
     """Returns the fields that are set, as JSON."""
     return json.dumps(_redact_message(message), ensure_ascii=False, separators=(",", ":"))
 
@@ -90,4 +90,4 @@ def _text(value: object, name: str = "") -> str:
     if not isinstance(value, str):
         return str(value) if isinstance(value, int) else REDACTED
     text = _URL.sub(r"\1\2", value[:TEXT_CHARACTERS_MAX])
-    return without_secrets(text) if name in FREE_TEXT else redact_text(text)[0]
+    return mask_secrets(text) if name in FREE_TEXT else redact_text(text)[0]

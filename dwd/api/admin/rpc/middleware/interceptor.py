@@ -31,7 +31,7 @@ from dwd.net.rpc.guard import peer_of
 MESSAGE_SECONDS = 1.0
 
 
-def identify(request: Request, peer: Peer, role: Role | None) -> None:
+def record_caller(request: Request, peer: Peer, role: Role | None) -> None:
     """Records the authenticated caller in the request."""
     request.who, request.role = str(peer), "" if role is None else role_name(role)
     request.credential = peer.name if peer.kind is PeerKind.BEARER else ""
@@ -128,7 +128,7 @@ class GrpcInterceptor:
         if peer is None:
             request.credential = parse_bearer_token_id(headers.get("authorization", ""))
         else:
-            identify(request, peer, self._find_role(peer))
+            record_caller(request, peer, self._find_role(peer))
         return request
 
     def _find_role(self, peer: Peer) -> Role | None:

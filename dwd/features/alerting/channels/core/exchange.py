@@ -63,7 +63,7 @@ def encode_json(document: object) -> bytes:
     return json.dumps(document, ensure_ascii=False, separators=(",", ":")).encode(errors="replace")
 
 
-def outcome_of(request: Request, answer: Answer, secrets: Secrets, now_unix_ms: int) -> Outcome:
+def classify_response(request: Request, answer: Answer, secrets: Secrets, now_unix_ms: int) -> Outcome:
     status = answer.status
     if status // 100 == 2:
         return (

@@ -55,7 +55,7 @@ def command_of(notification: Notification) -> str:
     return "" if notification.action is Action.RESOLVE else notification.command
 
 
-def details(notification: Notification) -> str:
+def format_details(notification: Notification) -> str:
     """Returns the message body: who acted, the explanation, and the list of alerts.
 
     The suggested command and the line that names the sending cluster are not included.
@@ -70,11 +70,11 @@ def details(notification: Notification) -> str:
     return "\n\n".join(filter(None, parts))
 
 
-def details_without_files(notification: Notification) -> str:
+def format_details_without_files(notification: Notification) -> str:
     """Returns the body for a channel that cannot carry attachments. The body names the omitted files."""
     names = ", ".join(attachment.name for attachment in notification.attachments)
     left_out = f"Attachments omitted (not supported by this channel): {names}" if names else ""
-    return "\n\n".join(filter(None, (details(notification), left_out)))
+    return "\n\n".join(filter(None, (format_details(notification), left_out)))
 
 
 def alert_lines(notification: Notification) -> list[str]:
@@ -85,7 +85,7 @@ def alert_lines(notification: Notification) -> list[str]:
     return [*count, *map(_format_alert_line, shown), *rest]
 
 
-def origin(notification: Notification) -> str:
+def format_origin(notification: Notification) -> str:
     """Returns the line that says which cluster sent the notification, and when."""
     return f"dwd cluster {one_line(notification.cluster)}, {format_time(notification.at_unix_ms)}"
 

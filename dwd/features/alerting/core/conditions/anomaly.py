@@ -92,7 +92,7 @@ class Anomaly(SignalCondition):
         return self.signal.build_result(readings, instances, clear, doubts)
 
     def _make_instance(self, labels: Labels, result: Score) -> Instance:
-        show = self.signal.unit.show
+        show = self.signal.unit.format_value
         explanation = (
             f"Expected at this time: {show(result.expected)}. Observed: {show(result.seen)}. The difference is "
             f"{abs(result.z):.1f} times the typical deviation of {result.samples} samples; the limit is "
@@ -102,7 +102,7 @@ class Anomaly(SignalCondition):
 
     def __str__(self) -> str:
         side = "above" if self.rises_only else "away from"
-        season = Unit.SECONDS.show(self.season_seconds)
+        season = Unit.SECONDS.format_value(self.season_seconds)
         return f"{self.signal} is more than {self.z:g} deviations {side} its seasonal baseline (period {season})"
 
 

@@ -45,7 +45,7 @@ class Both:
 
     def judge(self, readings: Readings) -> ConditionResult:
         first, second = self.first.judge(readings), self.second.judge(readings)
-        verdicts = {labels: second.verdict(_select_labels(labels, self.second.labels)) for labels in first.holding}
+        verdicts = {labels: second.state_for(_select_labels(labels, self.second.labels)) for labels in first.holding}
         unknown = (labels for labels, verdict in verdicts.items() if verdict is ConditionState.UNKNOWN)
         return ConditionResult(
             instances=tuple(

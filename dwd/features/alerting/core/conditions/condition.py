@@ -51,7 +51,7 @@ class ConditionResult:
     clear: frozenset[Labels] = frozenset()
     doubts: tuple[MissingData, ...] = ()
 
-    def verdict(self, labels: Labels) -> ConditionState:
+    def state_for(self, labels: Labels) -> ConditionState:
         if labels in self.holding:
             return ConditionState.HOLDS
         if labels in self.clear or not any(set(doubt.labels) <= set(labels) for doubt in self.doubts):

@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from dwd.base.frozen import frozen
-from dwd.base.trends import SAMPLES_MIN, fall_per_second
+from dwd.base.trends import SAMPLES_MIN, decline_per_second
 from dwd.base.units import DAY_SECONDS, format_time
 from dwd.features.alerting.core.conditions.condition import ConditionResult, Instance, MissingData, Need, Readings
 from dwd.features.alerting.core.conditions.signal import SignalCondition, Unit
@@ -44,7 +44,7 @@ class Forecast(SignalCondition):
             left = series.last
             if left is None:
                 continue
-            fall = fall_per_second(series.values, self.span.step)
+            fall = decline_per_second(series.values, self.span.step)
             if fall is None:
                 doubts.append(MissingData(reason=f"a forecast needs {SAMPLES_MIN} samples", labels=labels))
             elif fall > 0 and left / fall <= self.within_seconds:
@@ -54,15 +54,15 @@ class Forecast(SignalCondition):
         return self.signal.build_result(readings, instances, clear, doubts)
 
     def _make_instance(self, labels: Labels, left: float, fall: float, now_unix_ms: int) -> Instance:
-        seconds, show = left / fall, self.signal.unit.show
+        seconds, show = left / fall, self.signal.unit.format_value
         day, _, _ = format_time(now_unix_ms + round(seconds * 1000)).partition(" ")
         pace = f"{show(left)} left, decreasing by {show(fall * DAY_SECONDS)} per day"
         return Instance(
             labels=labels,
             value=seconds,
-            explanation=f"{pace}. Expected to be full on {day}, in {Unit.SECONDS.show(seconds)}.",
+            explanation=f"{pace}. Expected to be full on {day}, in {Unit.SECONDS.format_value(seconds)}.",
         )
 
     def __str__(self) -> str:
-        within, past = Unit.SECONDS.show(self.within_seconds), Unit.SECONDS.show(self.span.seconds)
+        within, past = Unit.SECONDS.format_value(self.within_seconds), Unit.SECONDS.format_value(self.span.seconds)
         return f"{self.signal} will reach 0 within {within}, based on the trend of the last {past}"

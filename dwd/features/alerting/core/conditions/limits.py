@@ -57,7 +57,7 @@ class Threshold(SignalCondition):
     def __str__(self) -> str:
         if self.signal.unit is Unit.FLAG:
             return f"{self.signal} is {int(self.comparison.compare(1, self.bound))}"
-        return f"{self.signal} is {self.comparison.words} {self.signal.unit.show(self.bound)}"
+        return f"{self.signal} is {self.comparison.words} {self.signal.unit.format_value(self.bound)}"
 
 
 @frozen(kw_only=False)
@@ -75,7 +75,7 @@ class Rate(SignalCondition):
         return replace(self, at_least=limit)
 
     def judge(self, readings: Readings) -> ConditionResult:
-        says = f"{self.says} in the last {Unit.SECONDS.show(self.signal.query.window_seconds)}"
+        says = f"{self.says} in the last {Unit.SECONDS.format_value(self.signal.query.window_seconds)}"
         return Threshold(self.signal, Is.AT_LEAST, self.at_least, says).judge(readings)
 
     def __str__(self) -> str:
@@ -122,8 +122,8 @@ class Ratio:
         return self.whole.build_result(readings, instances, wholes.keys() - beyond.keys())
 
     def __str__(self) -> str:
-        enough = f", which is at least {self.whole.unit.show(self.whole_min)}" if self.whole_min > 1 else ""
-        return f"{self.part} is {self.comparison.words} {Unit.SHARE.show(self.bound)} of {self.whole}{enough}"
+        enough = f", which is at least {self.whole.unit.format_value(self.whole_min)}" if self.whole_min > 1 else ""
+        return f"{self.part} is {self.comparison.words} {Unit.SHARE.format_value(self.bound)} of {self.whole}{enough}"
 
 
 def _make_instances(values: Mapping[Labels, float], says: str, unit: Unit, limit: float | None) -> Iterable[Instance]:
@@ -131,8 +131,8 @@ def _make_instances(values: Mapping[Labels, float], says: str, unit: Unit, limit
 
     The explanation mentions the limit, unless the limit is trivial: zero, or a count of 1.
     """
-    suffix = "" if not limit or (unit is Unit.COUNT and limit == 1) else f"; the limit is {unit.show(limit)}"
+    suffix = "" if not limit or (unit is Unit.COUNT and limit == 1) else f"; the limit is {unit.format_value(limit)}"
     return (
-        Instance(labels=labels, value=value, explanation=f"{says.format(value=unit.show(value))}{suffix}.")
+        Instance(labels=labels, value=value, explanation=f"{says.format(value=unit.format_value(value))}{suffix}.")
         for labels, value in values.items()
     )

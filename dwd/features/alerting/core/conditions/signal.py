@@ -32,7 +32,7 @@ class Unit(Enum):
     SHARE = "share"
     PER_SECOND = "per second"
 
-    def show(self, value: float) -> str:
+    def format_value(self, value: float) -> str:
         match self:
             case Unit.FLAG | Unit.COUNT:
                 return f"{value:,.1f}".removesuffix(".0")
@@ -43,7 +43,7 @@ class Unit(Enum):
             case Unit.SHARE:
                 return f"{value * 100:.1f}".removesuffix(".0") + " %"
             case Unit.PER_SECOND:
-                return f"{Unit.COUNT.show(value)}/s"
+                return f"{Unit.COUNT.format_value(value)}/s"
             case _:
                 assert_never(self)
 
@@ -115,7 +115,7 @@ class Signal:
         if query.read is Read.VALUE:
             return text
         read = f"p{query.quantile * 100:g}" if query.read is Read.QUANTILE else query.read
-        return f"the {read} of {text} over {Unit.SECONDS.show(query.window_seconds)}"
+        return f"the {read} of {text} over {Unit.SECONDS.format_value(query.window_seconds)}"
 
 
 def _format_seconds(seconds: float) -> str:

@@ -34,7 +34,7 @@ def add_state_events(draft: Draft, alerts: Sequence[Alert], rules: Mapping[str, 
             draft.events.append(_make_event(batch, rules, by))
 
 
-def summary(alert: Alert, rules: Mapping[str, Rule]) -> str:
+def summarize_alert(alert: Alert, rules: Mapping[str, Rule]) -> str:
     """Summarizes the alert. If its rule no longer exists, only its labels are used."""
     if rule := rules.get(alert.rule):
         return rule.summary_of(alert.labels)
@@ -54,7 +54,7 @@ def _make_event(alerts: Sequence[Alert], rules: Mapping[str, Rule], by: str) -> 
         text = f"{len(alerts):,} alerts of {names} are {first.state}"
     else:
         lasted = f" after {format_duration(first.resolved_after_ms / 1000)}" if first.state is State.RESOLVED else ""
-        text = f"Alert {first.name} is {first.state}{lasted}: {summary(first, rules)}"
+        text = f"Alert {first.name} is {first.state}{lasted}: {summarize_alert(first, rules)}"
     alert_subjects = [subjects.alert(alert.name) for alert in alerts]
     label_subjects = dict.fromkeys(subject for alert in alerts for subject in subjects_of(alert))
     if firing:

@@ -51,7 +51,7 @@ class AlertContext:
     maintenance: Sequence[Silence] = ()
 
 
-def dispatch(draft: Draft, config: AlertContext) -> Work[None]:
+def update_incidents(draft: Draft, config: AlertContext) -> Work[None]:
     """Updates the incidents to match the current alerts, and queues the notifications that are due."""
     silences = (*draft.silences.values(), *config.maintenance)
     muting = Muter(draft.alerts.values(), silences, config.rules, draft.unix_ms)

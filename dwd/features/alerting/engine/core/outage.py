@@ -50,7 +50,7 @@ def begin_outage(rule: Rule, node: str, write_error: str, *, since_unix_ms: int,
     return Outage(alert=alert)
 
 
-def message(outage: Outage, config: AlertContext, action: Action, unix_ms: int) -> Notification:
+def build_outage_notification(outage: Outage, config: AlertContext, action: Action, unix_ms: int) -> Notification:
     key, alert = outbox.dedup_key(config.cluster_id, QUORUM_RULE), outage.alert
     notification = outbox.build_notification(
         (alert,), config.rules[QUORUM_RULE], action, key=key, cluster=config.cluster, unix_ms=unix_ms
@@ -58,10 +58,10 @@ def message(outage: Outage, config: AlertContext, action: Action, unix_ms: int) 
     return replace(notification, delivery_id=f"{key}-{alert.fired_unix_ms}")
 
 
-def end(draft: Draft, config: AlertContext, outage: Outage) -> None:
+def end_outage(draft: Draft, config: AlertContext, outage: Outage) -> None:
     """Queues the outage's resolution. Also adds its alert to the history, unless another node already did."""
     notified = [channel.name for channel in config.channels if channel.name in outage.told]
-    resolution = message(outage, config, Action.RESOLVE, draft.unix_ms)
+    resolution = build_outage_notification(outage, config, Action.RESOLVE, draft.unix_ms)
     outbox.enqueue(draft, resolution, notified)
     if outage.alert.since_unix_ms <= draft.head.outage_ended_unix_ms:
         return

@@ -31,7 +31,7 @@ from dwd.features.alerting.core.conditions.condition import ConditionResult, Ins
 from dwd.features.alerting.core.rule import Rule
 from dwd.features.alerting.engine.core import events
 from dwd.features.alerting.engine.core.engine_state import Draft, EngineState
-from dwd.features.alerting.engine.core.values import Alert, Delivery, Posted, number_of
+from dwd.features.alerting.engine.core.values import Alert, Delivery, Posted, parse_prefixed_id
 
 FAILED_RULE = "AlertDeliveryFailed"
 ATTEMPTS_MAX = 12
@@ -98,7 +98,7 @@ def enqueue_report(draft: Draft, key: str, report: Notification, channels: Seque
     return len(channels)
 
 
-def next_of_each_channel(stored: EngineState, steady_ms: int) -> dict[str, tuple[Delivery, int]]:
+def find_next_deliveries(stored: EngineState, steady_ms: int) -> dict[str, tuple[Delivery, int]]:
     """Returns each channel's next delivery, and the milliseconds until it is due.
 
     Among the deliveries that are due, the most severe goes first.
@@ -152,7 +152,7 @@ def settle(draft: Draft, tried: Delivery, message: Notification, outcome: Outcom
 
 def backoff_seconds(attempts: int, rng: Rng) -> float:
     """Returns the exponential back-off after `attempts` failures. Jitter shortens it by up to half."""
-    return backoff.jittered(backoff.exponential(attempts - 1, BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX), rng)
+    return backoff.add_jitter(backoff.exponential(attempts - 1, BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX), rng)
 
 
 def retry(draft: Draft, names: Sequence[str], channel: str, *, by: str) -> list[Delivery]:
@@ -189,11 +189,11 @@ def remove_obsolete(draft: Draft, channels: Collection[str]) -> None:
         draft.head = replace(draft.head, holds=holds)
 
 
-def dead_letters(deliveries: Iterable[Delivery]) -> Counter[str]:
+def count_dead_letters(deliveries: Iterable[Delivery]) -> Counter[str]:
     return Counter(delivery.channel for delivery in deliveries if delivery.dead)
 
 
-def failed_channels(deliveries: Collection[Delivery], *, above: float) -> ConditionResult:
+def evaluate_delivery_failures(deliveries: Collection[Delivery], *, above: float) -> ConditionResult:
     """Evaluates FAILED_RULE from the outbox alone, so it works even if metrics do not."""
     errors = {delivery.channel: delivery.error for delivery in deliveries if delivery.dead}
     return ConditionResult(
@@ -203,7 +203,7 @@ def failed_channels(deliveries: Collection[Delivery], *, above: float) -> Condit
                 value=count,
                 explanation=f"{counted(count, 'notification')} could not be delivered: {errors[channel]}.",
             )
-            for channel, count in dead_letters(deliveries).items()
+            for channel, count in count_dead_letters(deliveries).items()
             if count > above
         )
     )
@@ -236,7 +236,7 @@ def _make_room(draft: Draft, channel_queue: Sequence[Delivery]) -> None:
 def _find_deliveries(draft: Draft, names: Sequence[str], channel: str) -> list[Delivery]:
     deliveries = [] if names else list(draft.deliveries.values())
     for name in names:
-        if (delivery := draft.deliveries.get(number_of(name, "d", "a delivery ID"))) is None:
+        if (delivery := draft.deliveries.get(parse_prefixed_id(name, "d", "a delivery ID"))) is None:
             raise NotFound("delivery.not_found", f"{name} is not in the outbox", hint="see `dwctl alert outbox list`")
         deliveries.append(delivery)
     return [delivery for delivery in deliveries if channel in {"", delivery.channel}]

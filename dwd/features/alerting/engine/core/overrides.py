@@ -44,7 +44,7 @@ def rule_named(shipped: Mapping[str, Rule], name: str) -> Rule:
     raise NotFound("alert.no_rule", f"rule {name[:64]!r} not found", hint=hint)
 
 
-def tune(draft: Draft, rule: Rule, change: RuleOverride, *, reset: bool) -> None:
+def set_rule_override(draft: Draft, rule: Rule, change: RuleOverride, *, reset: bool) -> None:
     """Merges `change` into the rule's override. If `reset` is true, `change` replaces the override instead.
 
     Raises InvalidArgument.

@@ -20,9 +20,9 @@ def run_round(draft: Draft, config: AlertContext, results: Sequence[RuleResult])
     """
     rules = effective_rules(config.rules, draft.tunings)
     outbox.remove_obsolete(draft, {channel.name for channel in config.channels})
-    silences.forget_ended(draft)
+    silences.remove_ended_silences(draft)
     if failed := rules.get(outbox.FAILED_RULE):
-        findings = outbox.failed_channels(draft.deliveries.values(), above=failed.threshold or 0)
+        findings = outbox.evaluate_delivery_failures(draft.deliveries.values(), above=failed.threshold or 0)
         results = (*results, RuleResult(rule=failed, findings=findings))
     by_rule: dict[str, list[Alert]] = {}
     for alert in draft.alerts.values():
@@ -32,6 +32,6 @@ def run_round(draft: Draft, config: AlertContext, results: Sequence[RuleResult])
         if result.rule.name in rules:
             yield from states.update_states(draft, result, by_rule.get(result.rule.name, ()))
     for name in sorted(by_rule.keys() - rules.keys()):
-        yield from states.retire(draft, by_rule[name], config.rules)
-    yield from incidents.dispatch(draft, config)
+        yield from states.end_rule_alerts(draft, by_rule[name], config.rules)
+    yield from incidents.update_incidents(draft, config)
     return not draft.is_full()

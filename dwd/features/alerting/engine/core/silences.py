@@ -14,8 +14,8 @@ from dwd.features.alerting.core.matchers import Matcher, all_match
 from dwd.features.alerting.core.rule import Rule
 from dwd.features.alerting.engine.core import events
 from dwd.features.alerting.engine.core.engine_state import Draft
-from dwd.features.alerting.engine.core.values import Alert, Silence, State, checked_comment, number_of
-from dwd.meta.core.absences import AbsenceKind, absences
+from dwd.features.alerting.engine.core.values import Alert, Silence, State, parse_prefixed_id, validate_comment
+from dwd.meta.core.absences import AbsenceKind, list_absences
 from dwd.meta.core.control.queries import Topology
 
 SILENCES_MAX = 100
@@ -75,14 +75,14 @@ def maintenance_silences(topology: Topology) -> tuple[Silence, ...]:
             ends_unix_ms=absence.until_ms,
             maintenance=True,
         )
-        for absence in absences(topology, AbsenceKind.MAINTENANCE).values()
+        for absence in list_absences(topology, AbsenceKind.MAINTENANCE).values()
         if (row := topology.node(absence.node)) is not None and absence.until_ms is not None
     )
 
 
 def add_silence(draft: Draft, wanted: Silence) -> Silence:
     """Validates, numbers and stores a silence, and returns it. Raises InvalidArgument or Busy."""
-    checked_comment(wanted.comment)
+    validate_comment(wanted.comment)
     if not wanted.maintenance and all_match(wanted.matchers, {}):
         hint = "specify a label, such as rule=NodeDown or node=n3; only --maintenance can mute all alerts"
         raise InvalidArgument(
@@ -111,7 +111,7 @@ def add_silence(draft: Draft, wanted: Silence) -> Silence:
 
 def end_silence(draft: Draft, name: str, *, by: str) -> Silence:
     """Ends a silence and returns it. Raises NotFound, InvalidArgument."""
-    silence = draft.silences.get(number_of(name, "s", "a silence ID"))
+    silence = draft.silences.get(parse_prefixed_id(name, "s", "a silence ID"))
     if silence is None or silence.ends_unix_ms <= draft.unix_ms:
         raise NotFound("silence.not_found", f"silence {name} not found", hint="see `dwctl alert silence list`")
     ended = replace(silence, starts_unix_ms=min(silence.starts_unix_ms, draft.unix_ms), ends_unix_ms=draft.unix_ms)
@@ -123,7 +123,7 @@ def end_silence(draft: Draft, name: str, *, by: str) -> Silence:
     return ended
 
 
-def forget_ended(draft: Draft) -> None:
+def remove_ended_silences(draft: Draft) -> None:
     for silence in list(draft.silences.values()):
         if draft.unix_ms >= silence.ends_unix_ms + ENDED_KEPT_MS * silence.maintenance:
             del draft.silences[silence.number]

@@ -22,7 +22,7 @@ from dwd.features.alerting.core.rule import Rule
 from dwd.features.alerting.core.rule_result import RuleResult
 from dwd.features.alerting.engine.core import events
 from dwd.features.alerting.engine.core.engine_state import Draft
-from dwd.features.alerting.engine.core.values import Alert, State, checked_comment, number_of
+from dwd.features.alerting.engine.core.values import Alert, State, parse_prefixed_id, validate_comment
 
 ALERTS_PER_RULE_MAX = 1_000
 ALERTS_MAX = 3_000
@@ -55,7 +55,7 @@ def update_states(draft: Draft, result: RuleResult, own: Sequence[Alert]) -> Wor
             since_unix_ms=draft.unix_ms,
             since_steady_ms=draft.steady_ms,
         )
-        after = _advance_state(draft, rule, alert, result.verdict(labels), holding.get(labels))
+        after = _advance_state(draft, rule, alert, result.state_for(labels), holding.get(labels))
         if after is None:
             del draft.alerts[alert.key]
         elif after is not before:
@@ -66,7 +66,7 @@ def update_states(draft: Draft, result: RuleResult, own: Sequence[Alert]) -> Wor
     events.add_state_events(draft, moved, {rule.name: rule})
 
 
-def retire(draft: Draft, own: Iterable[Alert], rules: Mapping[str, Rule]) -> Work[None]:
+def end_rule_alerts(draft: Draft, own: Iterable[Alert], rules: Mapping[str, Rule]) -> Work[None]:
     """Ends the alerts of a rule that is disabled, or exists no more."""
 
     def end_alerts() -> Iterator[Alert]:
@@ -88,7 +88,7 @@ def acknowledge(
 
     Raises the same errors as `find_open_alerts`.
     """
-    chosen, comment = find_open_alerts(draft, names, rules), checked_comment(comment)
+    chosen, comment = find_open_alerts(draft, names, rules), validate_comment(comment)
     changed = (
         replace(
             alert,
@@ -109,7 +109,7 @@ def resolve(
     draft: Draft, names: Sequence[str], rules: Mapping[str, Rule], *, by: str, comment: str
 ) -> Work[list[Alert]]:
     """Resolves alerts at an operator's request, and returns them. Raises the same errors as `find_open_alerts`."""
-    chosen, comment = find_open_alerts(draft, names, rules), checked_comment(comment)
+    chosen, comment = find_open_alerts(draft, names, rules), validate_comment(comment)
     changed = (
         replace(_mark_resolved(draft, alert), resolved_by=by, comment=comment or alert.comment) for alert in chosen
     )
@@ -134,7 +134,7 @@ def find_open_alerts(draft: Draft, names: Sequence[str], rules: Mapping[str, Rul
     for name in dict.fromkeys(names):
         if name in rules:
             matches = {number: alert for number, alert in fired.items() if alert.rule == name}
-        elif (number := number_of(name, "a", "an alert ID or rule name")) in fired:
+        elif (number := parse_prefixed_id(name, "a", "an alert ID or rule name")) in fired:
             matches = {number: fired[number]}
         elif number <= draft.head.numbers.get("alert", 0):
             raise Conflict("alert.resolved", f"{name} is already resolved", hint=f"see `dwctl alert show {name}`")

@@ -211,14 +211,14 @@ class Posted:
     steady_ms: int
 
 
-def number_of(text: str, letter: str, what: str) -> int:
+def parse_prefixed_id(text: str, letter: str, what: str) -> int:
     """Returns the number of an id like a17. Raises InvalidArgument."""
     if not re.fullmatch(f"{letter}[1-9][0-9]{{0,17}}", text):
         raise InvalidArgument("id.malformed", f"expected {what}, got {text[:40]!r}", hint=f"IDs look like {letter}17")
     return int(text[1:])
 
 
-def checked_comment(comment: str) -> str:
+def validate_comment(comment: str) -> str:
     """Returns the comment. Raises InvalidArgument unless it is one short, printable line."""
     if len(comment) > COMMENT_CHARACTERS_MAX or not comment.isprintable():
         message = f"a comment must be one line of at most {COMMENT_CHARACTERS_MAX} characters"

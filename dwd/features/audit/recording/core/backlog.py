@@ -74,7 +74,7 @@ class Backlog:
         batch.lost += 1
         self._subtract_from_totals(batch)
         batch.acts, batch.count, batch.size = [], 0, 0
-        self._append(batch, lost_events(batch.lost, batch.since_ms, "the node's spool was full"))
+        self._append(batch, encode_loss_event(batch.lost, batch.since_ms, "the node's spool was full"))
 
     def release(self, batch: Batch) -> None:
         """Frees the memory of a batch that is closed and saved."""
@@ -111,7 +111,7 @@ class Backlog:
         self._held -= batch.size if batch.acts else 0
 
 
-def lost_events(count: int, since_ms: int, why: str) -> bytes:
+def encode_loss_event(count: int, since_ms: int, why: str) -> bytes:
     """Returns the audit event that reports lost events. A count of zero means that the number is unknown."""
     detail = f"{count or 'an unknown number of'} events were lost: {why}"
     return encode_event(
@@ -119,7 +119,7 @@ def lost_events(count: int, since_ms: int, why: str) -> bytes:
     )
 
 
-def crash_note(now_ms: int) -> AuditEvent:
+def make_crash_event(now_ms: int) -> AuditEvent:
     """Returns the event that a daemon records first after a crash."""
     detail = (
         "the daemon on this node did not shut down cleanly: events from about its last second, running "
@@ -128,7 +128,7 @@ def crash_note(now_ms: int) -> AuditEvent:
     return AuditEvent(at_ms=now_ms, kind=Kind.SYSTEM, outcome=Outcome.FAILED, action=CRASH_ACTION, detail=detail)
 
 
-def worker_crash_note(now_ms: int, number: int) -> AuditEvent:
+def make_worker_crash_event(now_ms: int, number: int) -> AuditEvent:
     detail = (
         f"gateway worker {number} on this node did not shut down cleanly: its last rejected requests may be missing"
     )

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from enum import IntEnum
 
 from dwd.base.frozen import frozen
-from dwd.base.limits import ballast_of, reserve_of
+from dwd.base.limits import ballast_bytes, disk_reserve_bytes
 from dwd.base.units import format_bytes
 
 ANONYMOUS_SHARE = 0.8
@@ -46,11 +46,11 @@ def check_usage(usage: Usage, quota: int | None) -> tuple[Limit, str]:
 
     Without a quota, the audit log may use half of the file system.
     """
-    quota, reserve = quota or usage.total // 2, reserve_of(usage.total)
+    quota, reserve = quota or usage.total // 2, disk_reserve_bytes(usage.total)
     if usage.used >= quota:
         return Limit.EVERYBODY, f"the audit log has reached its quota of {format_bytes(quota)}"
     # The reserve is for the records of reads and deletes too. This limit leaves part of a released ballast to them.
-    if usage.free < ballast_of(usage.total) * 3 // 4:
+    if usage.free < ballast_bytes(usage.total) * 3 // 4:
         return Limit.EVERYBODY, f"the data disk has nearly used up its reserve of {format_bytes(reserve)}"
     if usage.used >= ANONYMOUS_SHARE * quota:
         return Limit.ANONYMOUS, f"the audit log is near its quota of {format_bytes(quota)}"

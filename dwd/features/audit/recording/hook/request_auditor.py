@@ -148,7 +148,7 @@ class RequestAuditor:
             request.recorded = True  # the log keeps an event that it could not confirm in time
             with suppress(DwError, TimeoutError):
                 async with asyncio.timeout(RECORD_WAIT_SECONDS):
-                    await self._audit.record(event_of(request, outcome_of(request), self._clock.unix_ms()))
+                    await self._audit.record(build_audit_event(request, outcome_of(request), self._clock.unix_ms()))
 
     def observe(self, request: Request) -> None:
         if request.who and request.door not in _WITH_SESSIONS:
@@ -161,7 +161,7 @@ class RequestAuditor:
         if _is_coalesced(request):
             self._record_refusal(request)
         elif not request.recorded:
-            self._audit.note(event_of(request, outcome_of(request), self._clock.unix_ms()))
+            self._audit.note(build_audit_event(request, outcome_of(request), self._clock.unix_ms()))
 
     async def work(self) -> Progress:
         now = self._clock.monotonic()
@@ -185,7 +185,7 @@ class RequestAuditor:
     async def _record_or_refuse(self, request: Request, outcome: Outcome) -> None:
         with suppress(Unavailable):
             if self._audit.available():
-                return await self._audit.record(event_of(request, outcome, self._clock.unix_ms()))
+                return await self._audit.record(build_audit_event(request, outcome, self._clock.unix_ms()))
         request.refused = True
         if not request.canary:
             _FAILED_CLOSED.add(1, door=request.door.value)
@@ -199,13 +199,15 @@ class RequestAuditor:
         if len(self._uses) >= KEY_USES_MAX:
             self._uses.clear()
         self._uses.add(use)
-        event = event_of(request.create_sibling(request.action, request.effect), Outcome.OK, self._clock.unix_ms())
+        event = build_audit_event(
+            request.create_sibling(request.action, request.effect), Outcome.OK, self._clock.unix_ms()
+        )
         self._audit.note(replace(event, kind=Kind.KEY_USE, action=f"{request.door}:UseKey"))
 
     def _record_refusal(self, request: Request) -> None:
         if request.begun:
             self._refused_after_begin[request.who] += 1
-            self._audit.note(event_of(request, outcome_of(request), self._clock.unix_ms()))
+            self._audit.note(build_audit_event(request, outcome_of(request), self._clock.unix_ms()))
             return
         counts = self._known if request.who else self._anonymous
         if event := counts.add(request, self._clock.unix_ms(), brief=self._is_limited(request)):
@@ -265,10 +267,10 @@ class RefusalCounts:
         if has_room and counts.singles < SINGLES_PER_SOURCE and not (nameless or brief):
             counts.singles += 1
             self._singles += 1
-            return self._charge_budget(event_of(request, outcome_of(request), at_ms))
+            return self._charge_budget(build_audit_event(request, outcome_of(request), at_ms))
         counts.counted, counts.last_ms = counts.counted + 1, at_ms
         if (common := counts.common) is None:
-            event = event_of(request, outcome_of(request), at_ms)
+            event = build_audit_event(request, outcome_of(request), at_ms)
             event = replace(event, user="", address="", bucket="", target="") if nameless else event
             counts.common = self._charge_budget(
                 replace(event, request_id="", purpose="", before="", after="", detail="")
@@ -305,7 +307,7 @@ def outcome_of(request: Request) -> Outcome:
     return Outcome.REFUSED if request.refused else Outcome.FAILED
 
 
-def event_of(request: Request, outcome: Outcome, at_ms: int) -> AuditEvent:
+def build_audit_event(request: Request, outcome: Outcome, at_ms: int) -> AuditEvent:
     action, credential, certificate, bucket, target = names_of(request)
     return AuditEvent(
         at_ms=at_ms,

@@ -65,7 +65,9 @@ class RegionAnchor:
 
     async def _submit_roots(self, roots: tuple[Root, ...]) -> AnchoredRoot:
         federation = self.view.federation()
-        region = next((peer for peer in federation.others() if peer.name == self.name), None) if federation else None
+        region = (
+            next((peer for peer in federation.other_regions() if peer.name == self.name), None) if federation else None
+        )
         if region is None:
             message = f"no other region is named {self.name[:64]!r}"
             raise InvalidArgument("audit.anchor_place", message, hint="see `dwctl region list`")

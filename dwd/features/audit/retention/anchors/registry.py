@@ -65,7 +65,7 @@ class Anchors:
         """Returns the current anchors from the control group."""
         return [self._reset_if_restarted(record) async for record in self._records.each()]
 
-    def known(self) -> tuple[Kept[AnchorRow], ...]:
+    def list_cached_anchors(self) -> tuple[Kept[AnchorRow], ...]:
         """Returns the anchors from the local copy of the control state."""
         return tuple(map(self._reset_if_restarted, self._records.read_local(self._view)))
 
@@ -117,7 +117,7 @@ class Anchors:
         return [(max(0, now - (since or now)) / 1000, {"anchor": name}) for name, since in waiting.items()]
 
     async def work(self) -> Progress:
-        anchors = self.known() if self._reader.leads() else ()
+        anchors = self.list_cached_anchors() if self._reader.leads() else ()
         self._waiting_since_ms = {record.name: await self._find_lag_start(record.value) for record in anchors}
         if late := [record for record in anchors if self._waiting_since_ms[record.name] is not None]:
             (root,) = await self._reader.roots((await self._reader.head()).roots, 1)

@@ -15,7 +15,7 @@ from dwd.base.formats.audit.roots import Root
 from dwd.base.formats.audit.verifier import read_anchor
 from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId
-from dwd.base.units import years_seconds
+from dwd.base.units import years_to_seconds
 from dwd.features.audit.retention.anchors.ports import Position, file_stem, log_name
 from dwd.objects.bodies import GivenBody
 from dwd.objects.s3client.bucket import HttpBucket
@@ -59,14 +59,14 @@ class RemoteAnchor:
         Returns the position of the next page, or None at the end.
         """
         bucket, folder = await replace(self, restarts=0)._open()  # noqa: SLF001 - of the same class
-        versions, position = await bucket.versions(folder.removesuffix("/"), position, RELOCK_PAGE)
+        versions, position = await bucket.list_versions_page(folder.removesuffix("/"), position, RELOCK_PAGE)
         for item in versions:
             try:
                 read_anchor(item.key)
             except ValueError:
                 continue
             until = (
-                item.modified_unix_ms + 1000 * years_seconds(years) if item.modified_unix_ms else self.locked_until()
+                item.modified_unix_ms + 1000 * years_to_seconds(years) if item.modified_unix_ms else self.locked_until()
             )
             await bucket.retain(item.key, until, version=item.version)
         return position or None

@@ -50,7 +50,7 @@ class TimestampAnchor:
 
     async def held(self) -> AsyncGenerator[tuple[int, bytes], None]:
         trusted = _parse_certificates(self.authority)
-        async with aclosing(self.archive.entries(self.folder)) as entries:
+        async with aclosing(self.archive.iter_objects(self.folder)) as entries:
             async for entry in entries:
                 number, digest = read_anchor(entry.key)
                 await asyncio.to_thread(_verify_timestamp, await self.archive.read(entry), digest, trusted, None)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import assert_never
 
-from dwd.base.units import years_seconds
+from dwd.base.units import years_to_seconds
 from dwd.features.audit.recording.metrics import ANCHOR_BEHIND
 from dwd.features.audit.retention.anchors.ports import Anchor, AnchorKind, AnchorRow, log_name
 from dwd.features.audit.retention.anchors.region import RegionAnchor
@@ -25,7 +25,7 @@ def anchors_of(context: FeatureContext) -> Anchors:
     archive, reader = retention.archive, retention.history.reader
 
     def compute_lock_expiry() -> int:
-        return clock.unix_ms() + 1000 * years_seconds(archive.years())
+        return clock.unix_ms() + 1000 * years_to_seconds(archive.years())
 
     def open_anchor(name: str, row: AnchorRow) -> Anchor:
         match row.kind:

@@ -87,43 +87,45 @@ def parse_kind(text: str) -> SinkKind:
     try:
         return SinkKind(text)
     except ValueError:
-        raise bad_sink("unknown sink kind", f"use one of: {', '.join(SinkKind)}") from None
+        raise make_sink_error("unknown sink kind", f"use one of: {', '.join(SinkKind)}") from None
 
 
 def validate_sink(sink: Sink, secret: str) -> Sink:
     """Validates the sink, and returns it in normalized form. Raises InvalidArgument."""
     for rule in NAME:
         if not rule.holds(sink.name):
-            raise bad_sink("invalid sink name", f"use {rule.allowed}")
+            raise make_sink_error("invalid sink name", f"use {rule.allowed}")
     if len(sink.networks) > NETWORKS_MAX or max(len(sink.authority), len(secret)) > PEM_BYTES_MAX:
-        raise bad_sink(
+        raise make_sink_error(
             "too many networks, or a file is too large",
             f"specify at most {NETWORKS_MAX} networks, and files of at most {PEM_BYTES_MAX} bytes",
         )
     try:
         networks = tuple(dict.fromkeys(str(ip_network(text)) for text in sink.networks))
     except ValueError:
-        raise bad_sink("invalid network", "specify a CIDR such as 10.1.0.0/16, or a single address") from None
+        raise make_sink_error("invalid network", "specify a CIDR such as 10.1.0.0/16, or a single address") from None
     endpoint = _normalize_endpoint(sink)
     if endpoint.startswith("http://") and not networks:
-        raise bad_sink(
+        raise make_sink_error(
             "a sink without TLS must be restricted to an allowed network", "use https, or pass --allow-network CIDR"
         )
     if sink.kind not in OVER_SYSLOG and not (secret.strip() and re.fullmatch(r"[ -~]{1,512}", secret)):
         wanted = "a collector token" if sink.kind is SinkKind.SPLUNK else "an API key or a user's password"
-        raise bad_sink(f"{sink.kind} requires {wanted}", "pass it with --secret-file FILE (- reads standard input)")
+        raise make_sink_error(
+            f"{sink.kind} requires {wanted}", "pass it with --secret-file FILE (- reads standard input)"
+        )
     if sink.user and (sink.kind is not SinkKind.ELASTIC or re.fullmatch(r"[!-9;-~]{1,128}", sink.user) is None):
-        raise bad_sink(
+        raise make_sink_error(
             "a user applies only to Elastic, and its name cannot contain spaces or colons", "correct or omit --user"
         )
     if sink.index and (sink.kind in OVER_SYSLOG or re.fullmatch(r"[a-z0-9][a-z0-9._-]{0,99}", sink.index) is None):
-        raise bad_sink(
+        raise make_sink_error(
             "invalid index, or the sink is not Splunk or Elastic",
             "use only a-z, 0-9, dots, dashes and underscores, or omit the index",
         )
     if sink.message_bytes_max and (sink.kind not in OVER_SYSLOG or sink.message_bytes_max < MESSAGE_BYTES_MIN):
         message = f"a message size applies only to syslog and cef, and must be at least {MESSAGE_BYTES_MIN} bytes"
-        raise bad_sink(message, "correct or omit --max-message-bytes")
+        raise make_sink_error(message, "correct or omit --max-message-bytes")
     index = sink.index or (ELASTIC_INDEX if sink.kind is SinkKind.ELASTIC else "")
     return replace(sink, endpoint=endpoint, networks=networks, index=index)
 
@@ -137,7 +139,7 @@ def vendor_port(sink: Sink) -> int | None:
     return _PORTS[sink.kind] if match and match[1] == "https" and not match[3] else None
 
 
-def bad_sink(message: str, hint: str) -> InvalidArgument:
+def make_sink_error(message: str, hint: str) -> InvalidArgument:
     return InvalidArgument("siem.bad_sink", message, hint=hint)
 
 
@@ -146,6 +148,6 @@ def _normalize_endpoint(sink: Sink) -> str:
     match, default_port = _ENDPOINT.fullmatch(sink.endpoint.lower()), _PORTS[sink.kind]
     if match is None or match[1] not in schemes or int(match[3] or default_port) > 65_535:
         hint = f"use the form {schemes[0]}://siem.example.com:{default_port}, without a user name or path"
-        raise bad_sink("the address is missing or malformed", hint)
+        raise make_sink_error("the address is missing or malformed", hint)
     port = match[3] or (443 if match[1] == "https" else default_port)
     return f"{match[1]}://{match[2]}:{port}"

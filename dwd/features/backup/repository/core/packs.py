@@ -36,7 +36,7 @@ class BlobPlace:
     length: int
 
 
-def pack_head(key: RepositoryKey, boxes: Mapping[bytes, bytes], salt: bytes) -> tuple[str, bytes]:
+def build_pack_header(key: RepositoryKey, boxes: Mapping[bytes, bytes], salt: bytes) -> tuple[str, bytes]:
     """Returns the path and header of a pack that holds these encrypted blobs."""
     table = join_fields(len(box).to_bytes(4) + box[-TAG_BYTES:] + blob for blob, box in boxes.items())
     path = f"packs/{key.name_of(table)}"

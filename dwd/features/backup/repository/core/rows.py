@@ -52,7 +52,7 @@ def sort_key(name: VersionName) -> bytes:
     return sort_prefix(name.bucket, name.key) + b"\0\0" + name.version.to_bytes(8)
 
 
-def name_of(key: bytes) -> VersionName:
+def decode_sort_key(key: bytes) -> VersionName:
     """Undoes `sort_key`."""
     bucket, _, rest = key[:-10].partition(b"\0")
     text = rest.replace(b"\0\xff", b"\0").decode()
@@ -88,7 +88,7 @@ def decode_row(key: bytes, row: bytes) -> SavedVersion:
         sealing=sealing,
     )
     return SavedVersion(
-        name=name_of(key),
+        name=decode_sort_key(key),
         content=content,
         versioned=versioned,
         inline=inline if is_inline else None,

@@ -101,10 +101,10 @@ def decode_segment(plain: bytes) -> tuple[list[str], list[tuple[Stamp, Row]]]:
     """Returns the packs that a segment needs, and its changes."""
     _, *rest = split_fields(plain)
     changes = [(Stamp(int.from_bytes(rest[i])), (rest[i + 1], rest[i + 2])) for i in range(0, len(rest), 3)]
-    return packs_needed(plain), changes
+    return read_segment_packs(plain), changes
 
 
-def packs_needed(plain: bytes) -> list[str]:
+def read_segment_packs(plain: bytes) -> list[str]:
     """Returns the packs that a segment names, without reading its changes."""
     return plain[12 : 4 + int.from_bytes(plain[:4])].decode().split()
 

@@ -24,7 +24,7 @@ from dwd.features.backup.repository.core.damage import make_missing_error
 from dwd.features.backup.repository.targets.port import FILE_BYTES_MAX, StoredFile
 from dwd.runtime import portable
 from dwd.runtime.clock import SystemClock
-from dwd.runtime.silence import limit_inactivity, note_progress
+from dwd.runtime.silence import limit_inactivity, record_progress
 from dwd.runtime.system_errors import translate_os_error
 
 CALL_SECONDS = 120.0
@@ -181,7 +181,7 @@ def _read_in_steps(stream: BinaryIO, length: int) -> bytes:
     while length > 0 and (piece := stream.read(min(length, STEP_BYTES))):
         pieces.append(piece)
         length -= len(piece)
-        note_progress()
+        record_progress()
     return b"".join(pieces)
 
 
@@ -199,7 +199,7 @@ def _write_in_steps(stream: BinaryIO, pieces: Sequence[bytes]) -> None:
                 os.fsync(stream.fileno())
                 unsynced, is_fast, began = 0, now() - began < FAST_STEP_SECONDS, now()
             unsynced += stream.write(memoryview(piece)[offset : offset + STEP_BYTES])
-            note_progress()
+            record_progress()
 
 
 def _make_directory(directory: Path) -> None:

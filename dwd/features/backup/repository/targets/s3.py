@@ -57,7 +57,7 @@ class S3Target:
         bucket, body, scratch = self._bucket, _Pieces(pieces), f"{self._prefix}partial/"
 
         async def put_atomically(key: str) -> bool:
-            if supported := Feature.IF_NONE_MATCH in await bucket.features(scratch):
+            if supported := Feature.IF_NONE_MATCH in await bucket.detect_features(scratch):
                 _ = await bucket.put(key, body, precondition=_IF_ABSENT)
             return supported
 

@@ -118,7 +118,7 @@ def parse_at(text: str) -> Stamp | None:
     return Stamp(stamp_of(unix_ms + 1) - 1)
 
 
-def time_of(stamp: Stamp) -> str:
+def format_stamp_time(stamp: Stamp) -> str:
     """Formats a stamp as a time that `parse_at` accepts."""
     return format_instant(stamp_ms(stamp))
 

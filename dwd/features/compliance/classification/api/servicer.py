@@ -18,7 +18,7 @@ from dwd.base.crypto_policy import AGE_DAYS_MAX, ALGORITHMS, TLS_VERSION_MIN
 from dwd.base.errors import InvalidArgument
 from dwd.base.formats.classification import UNCLASSIFIED, Classification, Hold, Retention, parse_class
 from dwd.base.json_form import from_json
-from dwd.base.remarks import without_secrets
+from dwd.base.remarks import mask_secrets
 from dwd.base.units import first_few
 from dwd.features.compliance.classification.classifier import Change, Classifier
 from dwd.features.compliance.classification.core.changes import (
@@ -28,13 +28,13 @@ from dwd.features.compliance.classification.core.changes import (
     check_retention,
     describe_additions,
 )
-from dwd.features.compliance.classification.crypto import KeyAges, libraries
+from dwd.features.compliance.classification.crypto import KeyAges, describe_libraries
 from dwd.features.compliance.classification.disposal.certificates import Certificate, Certificates, Statement
 from dwd.features.compliance.classification.proposals import Proposal, Proposals
 from dwd.features.context import FeatureContext
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.events import record
-from dwd.net.http.tls import server_context
+from dwd.net.http.tls import new_server_context
 from dwd.net.keys.fips import OpenSsl, run_known_answer_tests
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.context import collect_yielding
@@ -54,10 +54,10 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
     async def ListClasses(self, request: pb.ListClassesRequest, context: Context) -> pb.ListClassesReply:
         classifier, view = self._classifier(), self._context.meta.view
         classified = await classifier.read_classifications(request.bucket)
-        cluster = bucket_classes("", UNCLASSIFIED if request.bucket else await classifier.read_cluster_rules())
+        cluster = encode_bucket_classes("", UNCLASSIFIED if request.bucket else await classifier.read_cluster_rules())
         reply = pb.ListClassesReply(retentions=cluster.retentions, holds=cluster.holds)
         for entry, row in await collect_yielding(
-            (bucket_classes(*entry), view.bucket(entry[0])) for entry in classified.items()
+            (encode_bucket_classes(*entry), view.bucket(entry[0])) for entry in classified.items()
         ):
             (reply.buckets if row else reply.deleted_buckets).append(entry)
         return reply
@@ -85,11 +85,11 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
         classifier = Classifier(self._context.regions.objects, preview=True)
         match request.WhichOneof("change"):
             case "classify":
-                return class_changes(await self._classify(classifier, request.classify, context))
+                return encode_class_changes(await self._classify(classifier, request.classify, context))
             case "retain":
-                return class_changes(await self._set_retention(classifier, request.retain))
+                return encode_class_changes(await self._set_retention(classifier, request.retain))
             case "hold":
-                return class_changes(await self._place_hold(classifier, request.hold, context))
+                return encode_class_changes(await self._place_hold(classifier, request.hold, context))
             case _:
                 raise InvalidArgument(
                     "classification.no_change", "no change specified", hint="set one of classify, retain or hold"
@@ -99,7 +99,7 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
         self, request: pb.ListClassProposalsRequest, context: Context
     ) -> pb.ListClassProposalsReply:
         proposals = [entry for entry in await self._proposals().all() if request.dismissed or not entry.dismissed_by]
-        return pb.ListClassProposalsReply(proposals=map(class_proposal, proposals))
+        return pb.ListClassProposalsReply(proposals=map(encode_class_proposal, proposals))
 
     async def DecideClassProposal(self, request: pb.DecideClassProposalRequest, context: Context) -> pb.ClassChanges:
         proposals = self._proposals()
@@ -171,13 +171,13 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
             event = RecordEvent(
                 kind="class.changed",
                 text=mask_card_numbers(
-                    f"Bucket {change.bucket} {what}" + (f": {without_secrets(reason)}" if reason else "")
+                    f"Bucket {change.bucket} {what}" + (f": {mask_secrets(reason)}" if reason else "")
                 ),
                 about=(subjects.bucket(change.bucket),),
                 by=str(peer_of(context)),
             )
             await record(self._context.meta, event, deadline=self._context.deadline())
-        reply = class_changes(changes)
+        reply = encode_class_changes(changes)
         if protects:
             reply.warnings.extend(self._regions_warning(changes))
         return reply
@@ -188,7 +188,7 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
         if (federation := view.federation()) is None:
             return []
         replications = [view.replication(change.bucket) for change in changes if change.after.has_retention_or_hold]
-        names = [peer.name for peer in federation.peers() if any(rule.holds(peer) for rule in replications)]
+        names = [peer.name for peer in federation.peers() if any(rule.is_stored_in(peer) for rule in replications)]
         warning = (
             f"the data can still be deleted in {first_few(names)} until this change is replicated there, and "
             "a partitioned region receives it only after it reconnects; check with `dwctl compliance classes` "
@@ -225,10 +225,10 @@ def _describe_process_crypto() -> pb.CryptoStanding:
         fips_provider=f"{provider.name} {provider.version}" if provider else "",
         failed_answers=run_known_answer_tests(),
         tls_version_min=TLS_VERSION_MIN,
-        tls_suites=[cipher["name"] for cipher in server_context().get_ciphers()],
+        tls_suites=[cipher["name"] for cipher in new_server_context().get_ciphers()],
         libraries=[
             pb.CryptoLibrary(name=lib.library, version=lib.version, serves=lib.serves, in_fips_provider=lib.in_provider)
-            for lib in libraries(provider)
+            for lib in describe_libraries(provider)
         ],
         algorithms=[
             pb.CryptoAlgorithm(
@@ -251,7 +251,7 @@ def selector_of(label: pb.ClassLabel) -> Selector:
     return Selector(prefix=label.prefix, tag=(name, value) if equals else None)
 
 
-def bucket_classes(bucket: str, found: Classification) -> pb.BucketClasses:
+def encode_bucket_classes(bucket: str, found: Classification) -> pb.BucketClasses:
     return pb.BucketClasses(
         bucket=bucket,
         labels=[
@@ -263,14 +263,14 @@ def bucket_classes(bucket: str, found: Classification) -> pb.BucketClasses:
     )
 
 
-def class_changes(changes: Sequence[Change]) -> pb.ClassChanges:
+def encode_class_changes(changes: Sequence[Change]) -> pb.ClassChanges:
     return pb.ClassChanges(
-        buckets=[bucket_classes(change.bucket, change.after) for change in changes],
+        buckets=[encode_bucket_classes(change.bucket, change.after) for change in changes],
         gain_lock=[change.bucket for change in changes if change.gains_lock],
     )
 
 
-def class_proposal(one: Proposal) -> pb.ClassProposal:
+def encode_class_proposal(one: Proposal) -> pb.ClassProposal:
     return pb.ClassProposal(name=one.name, **asdict(one))
 
 

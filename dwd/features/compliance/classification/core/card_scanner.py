@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from dwd.base.card_numbers import CHARACTERS_MAX, CONTEXT, card_numbers, mask_card_digits
+from dwd.base.card_numbers import CHARACTERS_MAX, CONTEXT, find_card_numbers, mask_card_digits
 from dwd.base.errors import InvariantViolation
 from dwd.base.units import KIB
 from dwd.objects.screen_port import EDGE_BYTES
@@ -47,7 +47,7 @@ class CardScanner:
 
     def _search(self, window: bytes, last: int) -> str:
         first = CONTEXT if self._cut else 0
-        for start, end, digits in card_numbers(window):
+        for start, end, digits in find_card_numbers(window):
             shown = mask_card_digits(digits)
             if first <= start and end <= last and self._allowed.isdisjoint((shown, shown[:-4] + "****")):
                 return shown

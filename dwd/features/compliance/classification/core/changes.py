@@ -57,13 +57,13 @@ def apply_label(old: Classification, at: Selector, data_class: DataClass | None,
         raise InvalidArgument("classification.too_many", message, hint="classify by tag, or by a shorter prefix")
     new, tags = replace(old, labels=labels), dict([at.tag] if at.tag else [])
     before, after = old.classes_of(at.prefix, tags), new.classes_of(at.prefix, tags)
-    if hold := old.hold_on(before - after):
+    if hold := old.find_hold(before - after):
         raise SafetyRefused(
             "classification.held",
             f"these objects would lose the class {hold.data_class}, which is under legal hold {hold.name}",
             hint=f"run `dwctl compliance hold release {hold.name}` first",
         )
-    if not lower and (is_downgrade(before, after) or old.kept_until(before, 0) > old.kept_until(after, 0)):
+    if not lower and (is_downgrade(before, after) or old.retention_end_ms(before, 0) > old.retention_end_ms(after, 0)):
         raise SafetyRefused(
             "classification.lowering",
             f"these objects would lose the class {' and '.join(sorted(before - after))} and its protections",

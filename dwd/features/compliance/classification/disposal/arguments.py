@@ -5,7 +5,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from dwd.base.errors import InvalidArgument
-from dwd.base.formats.classification import Classes, Classification, DataClass, is_downgrade, parse_class, strictest
+from dwd.base.formats.classification import (
+    Classes,
+    Classification,
+    DataClass,
+    is_downgrade,
+    parse_class,
+    strictest_classes,
+)
 from dwd.base.frozen import frozen
 from dwd.features.compliance.classification.core.changes import Selector, check_reason
 from dwd.meta.core.shard.rows import ObjectRow, UploadRow
@@ -31,7 +38,7 @@ class Disposal:
         """Returns whether the object's strictest class is selected. So PHI is never deleted as internal data."""
         if self.data_class is None:
             return True
-        return self.data_class in strictest(_classes(classification, row))
+        return self.data_class in strictest_classes(_classes(classification, row))
 
     def includes_older(self, classification: Classification, older: ObjectRow) -> bool:
         """Returns whether an older version is deleted together with a selected later version of its key.

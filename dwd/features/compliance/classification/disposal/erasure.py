@@ -21,7 +21,7 @@ from dwd.meta.core.shard.bundles.commands import ERASURE_VERSION, FindNames, Nex
 from dwd.meta.core.shard.queries import FROM_THE_START, QUERY_PAGE_MAX, GcPage, GetCounts
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.bulk_delete.listing import Listing
-from dwd.objects.bulk_delete.walk import time_of_shards
+from dwd.objects.bulk_delete.walk import read_latest_shard_time
 from dwd.runtime.concurrency import for_each_concurrent
 
 LOOK_SECONDS = 1.0
@@ -84,7 +84,7 @@ async def wait_for_collector(
     job: RunningJob, listing: Listing, owners: Sequence[str], ask_pins: AskPins | None = None
 ) -> None:
     """Waits until the blocks that were released so far are deleted, except those that reads of other buckets pin."""
-    waiting = GcPage(before=Stamp(await time_of_shards(job, listing) + 1), limit=QUERY_PAGE_MAX)
+    waiting = GcPage(before=Stamp(await read_latest_shard_time(job, listing) + 1), limit=QUERY_PAGE_MAX)
     for group in shards_of(listing, owners):
         query = waiting
         while rows := (await listing.meta.read_group(group, query, deadline=listing.soon())).rows:

@@ -40,7 +40,7 @@ from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.objects.bulk_delete.core.progress import Phase, Progress
 from dwd.objects.bulk_delete.job import require_bulk_deletable
 from dwd.objects.bulk_delete.listing import Listing, Page
-from dwd.objects.bulk_delete.walk import Walk, time_of_shards, wait_for_older_objects
+from dwd.objects.bulk_delete.walk import Walk, read_latest_shard_time, wait_for_older_objects
 from dwd.objects.class_retention import classification_of
 from dwd.objects.context import Context, collect_yielding
 from dwd.objects.documents import require_control_version
@@ -129,7 +129,7 @@ class DisposalKind:
             inventory = from_json(Inventory, job.cursor)
         else:
             await self._require_bucket(job, listing)  # refreshes this node's copy of the classes
-            until = await time_of_shards(job, listing)
+            until = await read_latest_shard_time(job, listing)
             inventory = Inventory(
                 until=until, as_of_ms=listing.clock.unix_ms(), classes=stock.classification_digest(), named=True
             )
@@ -305,7 +305,7 @@ class DisposalKind:
 
 def require_no_hold(disposal: Disposal, classification: Classification) -> None:
     """Raises SafetyRefused disposal.held where the class that is named is on legal hold."""
-    if disposal.data_class and (hold := classification.hold_on(frozenset({disposal.data_class}))):
+    if disposal.data_class and (hold := classification.find_hold(frozenset({disposal.data_class}))):
         message = f"{disposal.description} is under legal hold {hold.name}"
         raise SafetyRefused("disposal.held", message, hint=f"run `dwctl compliance hold release {hold.name}` first")
 

@@ -9,7 +9,7 @@ from functools import partial
 from dwd.api.admin.rpc.handlers import Servicers
 from dwd.api.admin.rpc.invoker import AdminCall, AdminInvoker
 from dwd.features.compliance.enforcement.self_test_client import NAME
-from dwd.features.runbooks.api.lint import request_of
+from dwd.features.runbooks.api.lint import build_method_request
 from dwd.meta.core.control.rows import Role
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Interface, Request
@@ -26,6 +26,6 @@ class SelfTestInvoker:
 
     async def __call__(self, method: str, fields: Mapping[str, object], carry_out: bool) -> None:
         origin = Request(door=Interface.GRPC, id=secrets.token_hex(8), tls_version="1.2")
-        call = AdminCall(origin, _CANARY, Role.ADMIN, method, partial(request_of, method, fields))
+        call = AdminCall(origin, _CANARY, Role.ADMIN, method, partial(build_method_request, method, fields))
         call.request.canary = True
         await self._invoker.unary(call, dry_run=not carry_out)

@@ -33,7 +33,7 @@ from dwd.features.context import FeatureContext
 from dwd.features.runbooks.api.local_admin import find_token_creator
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
 from dwd.net.rpc.guard import peer_of
-from dwd.objects.context import fresh_bucket
+from dwd.objects.context import read_current_bucket
 from dwd.pb.admin.v1 import compliance_pb2 as pb
 from dwd.pb.admin.v1 import compliance_pb2_grpc
 
@@ -135,7 +135,7 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
         A token counts as its holder or creator, so that nobody can use a token to review their own access.
         """
         peer = peer_of(context)
-        if holder := self._access.person(str(peer), peer.name):
+        if holder := self._access.find_person(str(peer), peer.name):
             return holder.person
         return find_token_creator(self._context.meta.view, str(peer)).removeprefix("operator/") or peer.name
 
@@ -293,7 +293,7 @@ async def _find_missing(context: FeatureContext, scope: Scope) -> AsyncIterator[
     if CheckId.PURPOSE in checks and not parts.access.grants.read_cached(scope.bucket and f"{scope.bucket}/"):
         yield "no grants exist, so no one can access the objects: run `dwctl compliance grant add`"
     federation = context.meta.view.federation()
-    if federation and (others := [region.name for region in federation.others() if not region.witness]):
+    if federation and (others := [region.name for region in federation.other_regions() if not region.witness]):
         needs = "TLS, key assignments and grants" if CheckId.UNIQUE_USER in checks else "TLS"
         yield f"the framework also applies in {first_few(others)}, and each region needs its own {needs}"
     for check in checks:
@@ -304,7 +304,7 @@ async def _find_missing(context: FeatureContext, scope: Scope) -> AsyncIterator[
 
 async def _require_bucket(context: FeatureContext, scope: Scope) -> None:
     if scope.bucket:
-        await fresh_bucket(dr_context(context).objects, scope.bucket, deadline=context.deadline())
+        await read_current_bucket(dr_context(context).objects, scope.bucket, deadline=context.deadline())
 
 
 def _key(scope: Scope) -> str:

@@ -78,7 +78,7 @@ class AuditChecks:
 
     async def probe_drift(self, _scope: Scope) -> CheckFinding | None:
         hint = "find out who made the edit, then undo it or set the value with dwctl"
-        return violation(drift, hint) if (drift := self.watch.drift()) else None
+        return violation(drift, hint) if (drift := self.watch.describe_drift()) else None
 
     async def verify_changes(self, scope: Scope) -> str:
         expected, stored = self.watch.look()

@@ -78,7 +78,7 @@ class ClassChecks:
         now = self.objects.clock.unix_ms()
         async for bucket, classification, label in self._iter_labels(scope):
             classes = frozenset({label.data_class})
-            if classification.hold_on(classes) or classification.kept_until(classes, now):
+            if classification.find_hold(classes) or classification.retention_end_ms(classes, now):
                 what = f"deleting a new version of {label.data_class} data in {bucket}"
                 with expect_refusal(what, "classification.held", "classification.retained"):
                     require_deletable(classification, _make_test_version(bucket, label, now), now)

@@ -66,7 +66,7 @@ class ContinuityChecks:
         return answer.require(CheckId.DRILLS, "removing the last drill schedule")
 
     async def probe_availability(self, scope: Scope) -> CheckFinding | None:
-        for slo in await SloReader(self.dr.meta, self.clock).current():
+        for slo in await SloReader(self.dr.meta, self.clock).read_current_statuses():
             objective = slo.objective
             concerned = not scope.bucket or objective.bucket in {"", scope.bucket}
             if concerned and objective.indicator is Indicator.AVAILABILITY and (slo.budget_left or 0) < 0:

@@ -18,7 +18,7 @@ from dwd.features.compliance.enforcement.checks.classes import expect_refusal
 from dwd.features.compliance.enforcement.core.catalogue import violation
 from dwd.features.compliance.enforcement.self_test_client import NAME
 from dwd.meta.core.control.rows import AccessKeyRow, Standing
-from dwd.net.http.tls import accepts_cipher_suites, server_context
+from dwd.net.http.tls import accepts_cipher_suites, new_server_context
 from dwd.net.keys.fips import run_known_answer_tests
 from dwd.net.pki.authority import create_authority
 from dwd.net.pki.credentials import generate_key_and_csr
@@ -64,7 +64,7 @@ class CryptoChecks:
             raise NotRefused(
                 "crypto.known_answers", f"{', '.join(failed)} failed", hint="see `dwctl compliance crypto`"
             )
-        server, csr = server_context(), generate_key_and_csr()
+        server, csr = new_server_context(), generate_key_and_csr()
         certificate = create_authority(self.cluster, clock=self.clock).sign_node(
             csr.request, NodeId(1), clock=self.clock
         )

@@ -106,7 +106,7 @@ class DataChecks:
         Encryption is replicated and the links use TLS, but each region has its own key holders and grants.
         """
         federation = self.view.federation()
-        others = [region.name for region in federation.others() if not region.witness] if federation else []
+        others = [region.name for region in federation.other_regions() if not region.witness] if federation else []
         if not others or not self.view.shared_bucket_id(bucket):
             return None
         why = f"{bucket} is also served in {first_few(others)}, and this region cannot verify enforcement there"

@@ -20,7 +20,7 @@ from dwd.features.compliance.enforcement.self_test_client import SelfTestClient
 from dwd.features.compliance.enforcement.sessions import Sessions
 from dwd.features.compliance.enforcement.settings_watch import SettingsWatch
 from dwd.features.compliance.reports.incidents import Incidents
-from dwd.features.compliance.reports.wiring import grant_store, review_watch
+from dwd.features.compliance.reports.wiring import build_review_watch, grant_store
 from dwd.features.compliance.usage import always_accepts_v2, key_ages
 from dwd.features.context import FeatureContext
 from dwd.features.intrusion.wiring import intrusion_worker
@@ -45,7 +45,7 @@ class SampledCheck:
         return f"{await self.run_self_test(scope)} (sampled on {where})"
 
 
-def all_checks(
+def build_checks(
     context: FeatureContext, canary: SelfTestClient, sessions: Sessions, safeguards: Safeguards, watch: SettingsWatch
 ) -> dict[CheckId, Check]:
     view, clock, objects, log = context.meta.view, context.clock, context.regions.objects, context.get(AuditContext)
@@ -69,7 +69,7 @@ def all_checks(
     crypto = _build_crypto_checks(context, watch)
     continuity = ContinuityChecks(dr=dr_context(context), clock=clock, canary=canary, safeguards=safeguards)
     data, classes = DataChecks(view=view, objects=objects, canary=canary), ClassChecks(view=view, objects=objects)
-    reviews, incidents = review_watch(context), Incidents(context.meta, clock)
+    reviews, incidents = build_review_watch(context), Incidents(context.meta, clock)
     check = partial(SampledCheck, context.node_name)
     return {
         CheckId.ACCESS_REVIEW: check(reviews.self_test, reviews.probe),

@@ -122,7 +122,7 @@ class Need:
     purpose: str
 
 
-def choose(need: Need, grants: Sequence[Grant], emergencies: Callable[[], Sequence[Grant]]) -> Grant:
+def choose_grant(need: Need, grants: Sequence[Grant], emergencies: Callable[[], Sequence[Grant]]) -> Grant:
     """Returns the active grant that authorizes the request. Raises PermissionDenied.
 
     Emergency access is used only where no ordinary grant will do.

@@ -12,7 +12,7 @@ from dwd.base import subjects
 from dwd.base.errors import InvalidArgument
 from dwd.base.escaping import escape_invisible
 from dwd.base.work import collect
-from dwd.features.alerting.engine.core.events import subjects_of, summary
+from dwd.features.alerting.engine.core.events import subjects_of, summarize_alert
 from dwd.features.alerting.engine.core.values import Alert
 from dwd.features.alerting.wiring import alert_service
 from dwd.features.compliance.reports.core.incidents import CLOSED, SUBJECTS_MAX, TITLE_CHARACTERS_MAX, Change, Incident
@@ -36,7 +36,9 @@ class IncidentsServicer(incidents_pb2_grpc.IncidentsServicer):
     async def OpenIncident(self, request: pb.OpenIncidentRequest, context: Context) -> pb.IncidentInfo:
         title, severity, began_ms = request.title, request.severity, request.began_unix_ms
         if alerts := await self._find_alerts(request.alerts):
-            text = escape_invisible(summary(alerts[0], alert_service(self._context).config().rules).replace("\n", " "))
+            text = escape_invisible(
+                summarize_alert(alerts[0], alert_service(self._context).config().rules).replace("\n", " ")
+            )
             title = title or text[:TITLE_CHARACTERS_MAX]
             severity = severity or _SEVERITY_OF_ALERTS[max(alert.severity for alert in alerts).name]
             began_ms = began_ms or min(self._context.clock.unix_ms(), *(alert.since_unix_ms for alert in alerts))
@@ -58,11 +60,11 @@ class IncidentsServicer(incidents_pb2_grpc.IncidentsServicer):
         return await self._change(request.id, Change(status=CLOSED, cause=request.cause, note=request.note), context)
 
     async def ListIncidents(self, request: pb.ListIncidentsRequest, context: Context) -> pb.ListIncidentsReply:
-        incidents, more = await self._incidents.latest(LISTED_MAX, closed=request.all)
+        incidents, more = await self._incidents.list_latest(LISTED_MAX, closed=request.all)
         return pb.ListIncidentsReply(incidents=await run_in_steps(collect(map(_to_message, incidents), 100)), more=more)
 
     async def GetIncident(self, request: pb.GetIncidentRequest, context: Context) -> pb.GetIncidentReply:
-        incident, timeline = await self._incidents.show(request.id)
+        incident, timeline = await self._incidents.get_with_timeline(request.id)
         return pb.GetIncidentReply(
             incident=_to_message(incident),
             about=timeline.about,

@@ -30,7 +30,9 @@ class AccessReviewsServicer(reviews_pb2_grpc.AccessReviewsServicer):
             (candidate.id for candidate in await self._reviews.history() if candidate.stage is Stage.OPEN), ""
         )
         review, entries = (
-            await self._reviews.show(name) if name else (None, await self._reviews.holders.list_all_access())
+            await self._reviews.get_with_entries(name)
+            if name
+            else (None, await self._reviews.holders.list_all_access())
         )
         return _build_page(review, entries[request.skip :])
 

@@ -51,11 +51,11 @@ class AttestationServicer(attestation_pb2_grpc.AttestationServicer):
         if not FORMS.keys() >= set(request.formats):
             raise InvalidArgument("compliance.format", "unknown format", hint="use one of: json, html, pdf")
         async with self._reporting:
-            report = await reports.report(self._context, scope, period, origin)
+            report = await reports.build_compliance_report(self._context, scope, period, origin)
             fields = await asyncio.to_thread(asdict, report)
             reply = pb.GetComplianceReportReply(report=pb.ComplianceReport(**fields))
             for form in dict.fromkeys(request.formats):
-                reply.files.add(format=form, content=await reports.signed_file(self._context, report, form))
+                reply.files.add(format=form, content=await reports.render_signed_report(self._context, report, form))
         return reply
 
     async def ExportEvidence(

@@ -22,7 +22,7 @@ from dwd.features.compliance.enforcement.assessor import RETEST_MS, SELF_TEST, S
 from dwd.features.compliance.enforcement.check_store import CheckStore, folder_of
 from dwd.features.compliance.enforcement.core.catalogue import checks_of
 from dwd.features.compliance.enforcement.core.history import Entry, StatePeriod
-from dwd.features.compliance.reports.core.comparison import UNCONFIRMED, Change, corrections
+from dwd.features.compliance.reports.core.comparison import UNCONFIRMED, Change, compute_corrections
 from dwd.features.compliance.reports.core.report import Period
 from dwd.features.context import FeatureContext
 
@@ -45,7 +45,7 @@ class AuditedHistory:
     caveat: str
 
 
-async def audited_history(context: FeatureContext, scope: Scope, period: Period) -> AuditedHistory:
+async def read_audited_history(context: FeatureContext, scope: Scope, period: Period) -> AuditedHistory:
     """Returns the stored history of checks, corrected with the audit log.
 
     Raises the errors of a call to the control group. An unreadable audit log only causes a caveat.
@@ -67,7 +67,7 @@ async def audited_history(context: FeatureContext, scope: Scope, period: Period)
             async with asyncio.timeout(SEARCH_SECONDS):
                 await _read_events(log, confirmation_query, scope, changes, (STATE_CONFIRMED, SELF_TEST))
         corrected = await asyncio.to_thread(_find_corrections, scope, stored, changes, now_ms, complete=not caveat)
-    spans = await store.spans(scope, from_ms=period.from_unix_ms, to_ms=period.to_unix_ms, corrections=corrected)
+    spans = await store.read_periods(scope, from_ms=period.from_unix_ms, to_ms=period.to_unix_ms, corrections=corrected)
     if any(span.why == UNCONFIRMED for line in spans.values() for span in line):
         caveat = f"{caveat} {_UNCONFIRMED_CAVEAT}".lstrip()
     return AuditedHistory(spans=spans, caveat=caveat)
@@ -89,7 +89,7 @@ async def _read_changes(log: FullLog, query: Query, scope: Scope, period: Period
                 await _read_events(log, replace(query, until_ms=period.from_unix_ms), scope, into)
             if await log.first() > 1:
                 return _format_caveat(what, "its oldest records are no longer kept"), 0
-            async with aclosing(log.pages(1, min(1, head.last))) as pages:
+            async with aclosing(log.iter_pages(1, min(1, head.last))) as pages:
                 if page := await anext(pages, None):
                     return "", stamp_ms(page[0].stamp)
             why = "it is empty"
@@ -135,6 +135,6 @@ def _find_corrections(
     for folder in sorted({*stored, *(folder for folder, _ in changes)}):
         for check in checks_of(scope.framework):
             logged = reversed(changes[folder, check])
-            if timeline := corrections(check, stored.get(folder, ()), logged, now_ms=now_ms, complete=complete):
+            if timeline := compute_corrections(check, stored.get(folder, ()), logged, now_ms=now_ms, complete=complete):
                 by_check[check].append(timeline)
     return by_check

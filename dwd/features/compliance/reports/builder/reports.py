@@ -23,7 +23,7 @@ from dwd.features.audit.retention.exports import export
 from dwd.features.audit.retention.wiring import retention_context
 from dwd.features.compliance.enforcement.check_store import CheckStore
 from dwd.features.compliance.enforcement.core.switches import describe_scope
-from dwd.features.compliance.reports.builder.audited_history import audited_history
+from dwd.features.compliance.reports.builder.audited_history import read_audited_history
 from dwd.features.compliance.reports.builder.sources import SOURCES
 from dwd.features.compliance.reports.core.assessment import assessment_of, report_of
 from dwd.features.compliance.reports.core.controls import Evidence
@@ -49,18 +49,18 @@ async def assess(context: FeatureContext, scope: Scope) -> Assessment:
     )
 
 
-async def report(context: FeatureContext, scope: Scope, period: Period, origin: Origin) -> Report:
+async def build_compliance_report(context: FeatureContext, scope: Scope, period: Period, origin: Origin) -> Report:
     """Returns the results of the controls over the period, with a remark wherever samples could not be read."""
     assessment, store = await assess(context, scope), CheckStore(meta=context.meta, clock=context.clock)
     if not scope.bucket and (late := await _list_late_scopes(store, scope, period)):
         assessment = replace(assessment, scope=f"{assessment.scope}; only partly covered: {first_few(late, 20)}")
-    history = await audited_history(context, scope, period)
+    history = await read_audited_history(context, scope, period)
     samples = {evidence.name: await _samples(context, evidence.name, scope, period) for evidence in assessment.evidence}
     draft = await asyncio.to_thread(report_of, assessment, history.spans, samples, period=period, origin=origin)
     return replace(draft, notice=f"{draft.notice} {history.caveat}".rstrip())
 
 
-async def signed_file(context: FeatureContext, made: Report, form: str) -> bytes:
+async def render_signed_report(context: FeatureContext, made: Report, form: str) -> bytes:
     """Renders and signs the report in `form`, which is one of `dwd.base.formats.signed_reports.FORMS`.
 
     Raises Unavailable while the audit log's key is unavailable.
@@ -174,8 +174,8 @@ async def _generate_members(
             yield member
     for framework in frameworks:
         async with reporting:
-            framework_report = await report(context, Scope(framework=framework), period, origin)
-            files = {form: await signed_file(context, framework_report, form) for form in FORMS}
+            framework_report = await build_compliance_report(context, Scope(framework=framework), period, origin)
+            files = {form: await render_signed_report(context, framework_report, form) for form in FORMS}
         for form, content in files.items():
             yield member_of(f"reports/{framework}.{form}", content)
 

@@ -17,7 +17,7 @@ from dwd.base.units import counted
 from dwd.features.backup.context import dr_context
 from dwd.features.compliance.classification.disposal.certificates import Certificates
 from dwd.features.compliance.enforcement.check_store import CheckStore
-from dwd.features.compliance.reports.builder.audited_history import audited_history
+from dwd.features.compliance.reports.builder.audited_history import read_audited_history
 from dwd.features.compliance.reports.core.incidents import CLOSED
 from dwd.features.compliance.reports.core.report import Period, Sample
 from dwd.features.compliance.reports.core.reviews import Stage
@@ -47,7 +47,7 @@ async def _collect_check_history(context: FeatureContext, period: Period, path: 
     caveats: list[str] = []
 
     async def fetch_spans(framework: Framework) -> object:
-        history = await audited_history(context, Scope(framework=framework), period)
+        history = await read_audited_history(context, Scope(framework=framework), period)
         caveats.append(f"{framework}.json: {history.caveat or 'The states were compared with the audit log.'}\n")
         return history.spans
 
@@ -85,7 +85,7 @@ async def _collect_scans(context: FeatureContext, _: Period, path: str) -> Async
 
 async def _collect_availability(context: FeatureContext, period: Period, path: str) -> AsyncIterator[Member]:
     months = MonthlyReports(context.meta, context.clock)
-    for month in await months.names():
+    for month in await months.list_months():
         report, _ = await months.stored(month)
         if report and period.overlaps(report.period.start * 1000, report.period.end * 1000 - 1):
             sample = Sample(unix_ms=report.period.end * 1000, text=f"the report for {month}")
@@ -102,7 +102,7 @@ async def _collect_drills(context: FeatureContext, period: Period, path: str) ->
 
 async def _collect_reviews(context: FeatureContext, period: Period, path: str) -> AsyncIterator[Member]:
     async def fetch_review(name: str) -> object:
-        review, entries = await reviews_of(context).show(name)
+        review, entries = await reviews_of(context).get_with_entries(name)
         return {"review": review, "entries": entries}
 
     for summary in await reviews_of(context).history():
@@ -121,7 +121,7 @@ async def _collect_incidents(context: FeatureContext, period: Period, path: str)
     incidents = Incidents(context.meta, context.clock)
 
     async def fetch_incident(name: str) -> object:
-        incident, timeline = await incidents.show(name)
+        incident, timeline = await incidents.get_with_timeline(name)
         return {
             "incident": incident,
             "about": timeline.about,
@@ -156,7 +156,7 @@ def _build_json_member(name: str, fetch: Callable[[], Awaitable[object]], *sampl
 
 def _build_scan_member(context: FeatureContext, path: str, *samples: Sample) -> Member:
     async def stream_content() -> AsyncGenerator[bytes, None]:
-        yield (await cluster_scans(context).evidence())[path.rpartition("/")[2]]
+        yield (await cluster_scans(context).collect_evidence())[path.rpartition("/")[2]]
 
     return Member(name=path, content=stream_content, samples=samples)
 

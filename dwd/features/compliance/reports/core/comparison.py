@@ -36,7 +36,7 @@ class Change:
     before: str | None = None
 
 
-def corrections(
+def compute_corrections(
     check: CheckId, entries: Sequence[Entry], changes: Iterable[Change], *, now_ms: int, complete: bool
 ) -> list[Entry]:
     """Returns a timeline of the times in which a check's stored history differs from the audit log.

@@ -13,7 +13,7 @@ from itertools import groupby
 from dwd.base.formats.compliance import Framework, State, format_check_state
 from dwd.base.frozen import frozen
 from dwd.base.reports.sheet import Section, Sheet
-from dwd.base.units import counted, format_time, percent_down, time_left
+from dwd.base.units import counted, floor_percent, format_time, format_time_left
 from dwd.features.compliance.reports.core.report import (
     CheckResult,
     ControlResult,
@@ -252,7 +252,7 @@ def _describe_period_result(course: PeriodResult) -> str:
     if course.enforced_share == 1:
         return "enforced throughout"
     violated = f", violated {counted(course.violations, 'time')}" if course.violations else ""
-    return f"enforced for {percent_down(course.enforced_share, 2):g}% of the time{violated}"
+    return f"enforced for {floor_percent(course.enforced_share, 2):g}% of the time{violated}"
 
 
 def _format_times(period: Period, report: Report) -> str:
@@ -261,7 +261,7 @@ def _format_times(period: Period, report: Report) -> str:
 
 
 def _format_length(period: Period) -> str:
-    return time_left(period.length_ms / 1000)
+    return format_time_left(period.length_ms / 1000)
 
 
 def _format_omitted(count: int) -> str:

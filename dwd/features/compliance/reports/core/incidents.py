@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.frozen import frozen
-from dwd.base.remarks import sanitize_remark, without_secrets
+from dwd.base.remarks import mask_secrets, sanitize_remark
 from dwd.base.units import first_few
 
 SEVERITIES = ("low", "medium", "high", "critical")
@@ -88,10 +88,10 @@ def apply_incident_change(
         status=change.status or incident.status,
         severity=change.severity or incident.severity,
         owner=change.owner or incident.owner,
-        cause=without_secrets(change.cause),
+        cause=mask_secrets(change.cause),
         updated_unix_ms=now_ms,
     )
-    note = TimelineEntry(unix_ms=now_ms, text=without_secrets(text), by=by)
+    note = TimelineEntry(unix_ms=now_ms, text=mask_secrets(text), by=by)
     return incident, replace(timeline, about=(*timeline.about, *added), notes=(*timeline.notes, note))
 
 

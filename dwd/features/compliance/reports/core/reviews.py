@@ -87,7 +87,7 @@ def reason_to_spare(entry: Entry, staying: Iterable[Entry]) -> str:
     return ""
 
 
-def decisions_when_due(entries: Sequence[Entry], accounts: Iterable[Entry]) -> dict[str, tuple[Decision, str]]:
+def decide_overdue_entries(entries: Sequence[Entry], accounts: Iterable[Entry]) -> dict[str, tuple[Decision, str]]:
     """Returns the decision and reason for each undecided holder. `accounts` are the currently active accounts."""
     leaving = {(entry.holder, entry.created) for entry in entries if entry.decision in UNSETTLED}
     admins = [entry for entry in accounts if entry.admin and (entry.holder, entry.created) not in leaving]

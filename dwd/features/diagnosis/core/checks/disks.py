@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 
-from dwd.base.limits import reserve_of
+from dwd.base.limits import disk_reserve_bytes
 from dwd.base.units import counted, first_few, format_bytes, format_duration
 from dwd.features.diagnosis.core.check import DoctorFinding, advice, check, critical, warning
 from dwd.features.diagnosis.core.facts import Facts, Source
@@ -66,7 +66,7 @@ def scheduler(facts: Facts) -> Iterator[DoctorFinding]:
 def disk_full(facts: Facts) -> Iterator[DoctorFinding]:
     for node, disk in _list_distinct_disks(facts):
         share = 1 - disk.free / disk.total if disk.total else 0.0
-        reserve = reserve_of(disk.total) if disk.holds_log else 0
+        reserve = disk_reserve_bytes(disk.total) if disk.holds_log else 0
         if share >= FULL_WARNING or disk.free < 2 * reserve:
             evidence = f"{disk.path} is {share:.0%} full, with {format_bytes(disk.free)} free"
             command = f"du -xh --max-depth=1 {disk.path} # on {node}" if disk.holds_log else "dwctl node join-token"

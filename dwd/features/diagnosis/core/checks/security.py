@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from dwd.base.units import first_few, time_left
+from dwd.base.units import first_few, format_time_left
 from dwd.features.diagnosis.core.check import DoctorFinding, check, critical, warning
 from dwd.features.diagnosis.core.facts import Certificate, Facts, Source
-from dwd.net.pki.renewal import WARN, Alarm, Life, alarm_of
+from dwd.net.pki.renewal import WARN, Alarm, Life, get_expiry_alarm
 
 RENEWING = {
     "authority": "dwctl cluster authority rotate",
@@ -42,9 +42,9 @@ def certificate(facts: Facts) -> Iterator[DoctorFinding]:
 
 def _check_expiry(cert: Certificate, now_ms: int, command: str) -> Iterator[DoctorFinding]:
     life = Life(begins_unix_ms=cert.begins_ms, ends_unix_ms=cert.ends_ms)
-    alarm = alarm_of(life, now_ms)
+    alarm = get_expiry_alarm(life, now_ms)
     if alarm is not Alarm.NONE:
-        ends = "has expired" if alarm is Alarm.EXPIRED else f"expires in {time_left(life.seconds_left(now_ms))}"
+        ends = "has expired" if alarm is Alarm.EXPIRED else f"expires in {format_time_left(life.seconds_left(now_ms))}"
         evidence = f"the certificate {ends}" + (f": {cert.failing}" if cert.failing else "")
         make_finding = critical if alarm >= Alarm.URGENT and cert.kind != "operator" else warning
         yield make_finding(f"{cert.kind} {cert.name}", evidence, command)

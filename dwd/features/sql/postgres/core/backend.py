@@ -38,11 +38,11 @@ def encode_sasl_request(mechanisms: Sequence[str]) -> bytes:
     return _encode(b"R", (10).to_bytes(4), *map(_encode_text, mechanisms), b"\0")
 
 
-def sasl_continue(challenge: str) -> bytes:
+def encode_sasl_continue(challenge: str) -> bytes:
     return _encode(b"R", (11).to_bytes(4), challenge.encode())
 
 
-def sasl_final(signature: str) -> bytes:
+def encode_sasl_final(signature: str) -> bytes:
     return _encode(b"R", (12).to_bytes(4), signature.encode())
 
 
@@ -53,19 +53,19 @@ def encode_negotiation(unknown_options: Sequence[str]) -> bytes:
     return _encode(b"v", (3 << 16).to_bytes(4), len(unknown_options).to_bytes(4), *map(_encode_text, unknown_options))
 
 
-def key_data(key: bytes) -> bytes:
+def encode_key_data(key: bytes) -> bytes:
     return _encode(b"K", key)
 
 
-def parameter_status(name: str, value: str) -> bytes:
+def encode_parameter_status(name: str, value: str) -> bytes:
     return _encode(b"S", _encode_text(name), _encode_text(value))
 
 
-def ready_for_query(status: bytes) -> bytes:
+def encode_ready_for_query(status: bytes) -> bytes:
     return _encode(b"Z", status)
 
 
-def command_complete(*words: object) -> bytes:
+def encode_command_complete(*words: object) -> bytes:
     """Encodes CommandComplete. `words` form its tag, such as the verb and the row count."""
     return _encode(b"C", _encode_text(" ".join(map(str, words))))
 
@@ -84,11 +84,11 @@ def row_description(columns: Sequence[Column], binary: Sequence[bool]) -> bytes:
     return _encode(b"T", len(columns).to_bytes(2), *fields)
 
 
-def copy_out(columns: int, *, binary: bool) -> bytes:
+def encode_copy_out(columns: int, *, binary: bool) -> bytes:
     return _encode(b"H", binary.to_bytes(1), columns.to_bytes(2), binary.to_bytes(2) * columns)
 
 
-def text_row(values: Sequence[str]) -> bytes:
+def encode_text_row(values: Sequence[str]) -> bytes:
     """Encodes a DataRow of text values, which are identical in the text and binary formats."""
     encoded = [value.encode() for value in values]
     return _encode(b"D", len(values).to_bytes(2), *(len(value).to_bytes(4) + value for value in encoded))

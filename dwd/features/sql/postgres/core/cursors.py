@@ -27,14 +27,14 @@ def fetch(command: Command, portal: Portal, cursor: Portal, settings: Mapping[st
     else:
         yield from cursor.start(settings)
     if not portal.position:
-        yield from cursor.take(skipped, send=False)
+        yield from cursor.consume_rows(skipped, send=False)
     count -= portal.position
     suspends = sends and 0 < rows_max < count
-    taken = yield from cursor.take(rows_max if suspends else count, send=sends)
+    taken = yield from cursor.consume_rows(rows_max if suspends else count, send=sends)
     portal.position += taken
     if not (sends or count):
         taken = int(cursor.position > 0 and not cursor.past_end)  # MOVE 0 tells whether the cursor is on a row
-    yield backend.SUSPENDED if suspends and taken == rows_max else backend.command_complete(command.verb, taken)
+    yield backend.SUSPENDED if suspends and taken == rows_max else backend.encode_command_complete(command.verb, taken)
 
 
 def _parse_direction(command: Command, position: int) -> tuple[int, int]:

@@ -154,25 +154,25 @@ class Cursor:
     def __init__(self, body: bytes) -> None:
         self._body, self._offset = body, 0
 
-    def take(self, size: int) -> bytes:
+    def read_bytes(self, size: int) -> bytes:
         if not 0 <= size <= len(self._body) - self._offset:
             raise protocol_error("a message is truncated")
         self._offset += size
         return self._body[self._offset - size : self._offset]
 
     def read_number(self, layout: struct.Struct = _SIGNED) -> int:
-        return int(layout.unpack(self.take(layout.size))[0])
+        return int(layout.unpack(self.read_bytes(layout.size))[0])
 
     def text(self) -> str:
         """Reads a NUL-terminated UTF-8 string."""
-        raw = self.take(self._body.find(b"\0", self._offset) - self._offset)
+        raw = self.read_bytes(self._body.find(b"\0", self._offset) - self._offset)
         self._offset += 1
         return decode_utf8(raw)
 
     def read_value(self) -> bytes | None:
         """Reads a length-prefixed value. A length of -1 means NULL."""
         size = self.read_number()
-        return None if size == -1 else self.take(size)
+        return None if size == -1 else self.read_bytes(size)
 
     def read_count(self, most: int) -> range:
         """Reads an item count of at most `most`, and returns a range of that length."""
@@ -243,7 +243,7 @@ def _read_opening(cursor: Cursor) -> Opening:
     if code in {_SSL, _GSS}:
         opening = EncryptionRequest(tls=code == _SSL)
     elif code == _CANCEL:
-        opening = CancelRequest(key=cursor.take(8))
+        opening = CancelRequest(key=cursor.read_bytes(8))
     else:
         major, minor = divmod(code, 1 << 16)
         if major != 3:
@@ -279,7 +279,7 @@ def _read_formats(cursor: Cursor, most: int) -> tuple[bool, ...]:
 
 
 def _is_portal(cursor: Cursor) -> bool:
-    kind = cursor.take(1)
+    kind = cursor.read_bytes(1)
     if kind not in {b"S", b"P"}:
         raise protocol_error("Describe and Close must specify a statement (S) or a portal (P)")
     return kind == b"P"

@@ -74,7 +74,7 @@ class Prepared:
         if self.command is not None and not self.text:
             head = Head(columns=_command_result_columns(self.command))
         else:
-            run = Run(self.statement(settings, Mode.DESCRIBE, {}, ()))
+            run = Run(self.build_statement(settings, Mode.DESCRIBE, {}, ()))
             head = yield from _read_head(run)
             while not isinstance((yield run), Summary):
                 pass
@@ -100,7 +100,7 @@ class Prepared:
             hint = "prepare the statement again, and cast untyped parameters and the columns that come from read($1)"
             raise Failure.NOT_SUPPORTED.error(message, hint=hint)
 
-    def statement(
+    def build_statement(
         self, settings: Mapping[str, str], mode: Mode, values: Mapping[str, Value], binary: tuple[bool, ...]
     ) -> Statement:
         return Statement(
@@ -158,15 +158,17 @@ class Portal:
             return
         expand_formats(self.binary, len(columns))
         self.prepared.require_described_types(columns)
-        sent, command = (yield from self.take(rows_max or sys.maxsize, send=True)), self.prepared.command
+        sent, command = (yield from self.consume_rows(rows_max or sys.maxsize, send=True)), self.prepared.command
         if rows_max and sent == rows_max:
             yield backend.SUSPENDED
         else:
             yield (
-                backend.command_complete("SELECT", sent) if command is None else backend.command_complete(command.verb)
+                backend.encode_command_complete("SELECT", sent)
+                if command is None
+                else backend.encode_command_complete(command.verb)
             )
 
-    def take(self, rows_max: int, *, send: bool) -> Steps[int]:
+    def consume_rows(self, rows_max: int, *, send: bool) -> Steps[int]:
         """Sends or skips the next rows of a portal that has started, and returns their number."""
         taken = 0
         while taken < rows_max and (yield from self._has_rows()):
@@ -208,7 +210,7 @@ class Portal:
         if self._columns is not None:
             return self._columns
         if (command := self.prepared.command) is None:
-            statement = self.prepared.statement(settings, Mode.RUN, self.values, self.binary)
+            statement = self.prepared.build_statement(settings, Mode.RUN, self.values, self.binary)
             self._run, self._settings = Run(replace(statement, cursors=self.cursors)), settings
             self._columns = (yield from _read_head(self._run)).columns
         else:
@@ -217,12 +219,12 @@ class Portal:
         return self._columns
 
     def _send_copy_data(self, columns: int, options: CopyOptions) -> Steps[None]:
-        yield backend.copy_out(columns, binary=options.format is CopyFormat.BINARY)
+        yield backend.encode_copy_out(columns, binary=options.format is CopyFormat.BINARY)
         sent = 0
         while batch := (yield from self._next_batch()):
             yield batch.data
             sent += batch.rows
-        yield backend.COPY_DONE + backend.command_complete("COPY", sent)
+        yield backend.COPY_DONE + backend.encode_command_complete("COPY", sent)
 
     def _has_rows(self) -> Steps[bool]:
         while not self._left:
@@ -273,9 +275,11 @@ def _command_result_columns(command: Command) -> tuple[Column, ...]:
 
 def _encode_command_rows(command: Command, settings: Mapping[str, str]) -> list[bytes]:
     if command.verb is Verb.UNLOCK:
-        return [backend.text_row([""])]
+        return [backend.encode_text_row([""])]
     if command.verb is not Verb.SHOW:
         return []
     if command.name:
-        return [backend.text_row([settings[command.name]])]
-    return [backend.text_row([entry.name, settings[name], entry.description]) for name, entry in SETTINGS.items()]
+        return [backend.encode_text_row([settings[command.name]])]
+    return [
+        backend.encode_text_row([entry.name, settings[name], entry.description]) for name, entry in SETTINGS.items()
+    ]

@@ -46,12 +46,12 @@ class Session:
         """Returns ParameterStatus for each changed setting, followed by ReadyForQuery."""
         current = {entry.name: self._transaction.settings[name] for name, entry in SETTINGS.items() if entry.reported}
         updates = [
-            backend.parameter_status(name, value)
+            backend.encode_parameter_status(name, value)
             for name, value in current.items()
             if self._reported.get(name) != value
         ]
         self._reported = current
-        return b"".join(updates) + backend.ready_for_query(self._transaction.status.value)
+        return b"".join(updates) + backend.encode_ready_for_query(self._transaction.status.value)
 
     def receive(self, frame: Frame) -> Steps[None]:
         """Answers one message. Raises a DwError only where the connection must end."""
@@ -191,7 +191,7 @@ class Session:
         elif command.verb is Verb.EMPTY:
             yield backend.EMPTY_QUERY
         else:
-            yield backend.command_complete((yield from self._run_command(command)))
+            yield backend.encode_command_complete((yield from self._run_command(command)))
 
     def _declare_cursor(self, command: Command, portal: Portal) -> Steps[None]:
         if command.name in self._portals:
@@ -207,7 +207,7 @@ class Session:
         )
         yield from cursor.read_ahead(self._transaction.settings)
         cursor.depth = self._transaction.depth
-        yield backend.command_complete(command.verb)
+        yield backend.encode_command_complete(command.verb)
 
     def _run_command(self, command: Command) -> Steps[str]:
         """Runs a session command and returns its CommandComplete tag."""

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dwd.features.sql.core.catalogue import File
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.formats import Format, format_of, parse_format
-from dwd.features.sql.core.read_options import checked_options
+from dwd.features.sql.core.read_options import validate_read_options
 from dwd.features.sql.guard.checked import Checked, Read
 from dwd.features.sql.guard.reads import URL_READ
 from dwd.features.sql.worker.files.csv_reader import bind_csv
@@ -55,7 +55,7 @@ def bind_files(query: Query, checked: Checked) -> bool:
     for read in reads:
         files = list(dict.fromkeys(file for pattern in read.patterns for file in by_pattern[pattern]))
         form = _detect_format(read, files)
-        options = checked_options(form, read.options, read.position)
+        options = validate_read_options(form, read.options, read.position)
         if form is Format.PARQUET and not options.pop("ignore_table_log", False):
             _reject_table_format_files(read, files)
         source = Source(

@@ -122,7 +122,7 @@ def build_checked_casts(batch: Sequence[Conversion]) -> Expression:
     return _for_each(batch, lambda conversion: conversion.build_checked_cast(place))
 
 
-def all_readable(conversions: Iterable[Conversion]) -> Expression:
+def build_readable_filter(conversions: Iterable[Conversion]) -> Expression:
     lists = (_for_each(batch, Conversion.is_readable) for batch in group_conversions(conversions))
     return ~call("greatest", *(call("list_contains", flags, expression(value=False)) for flags in lists))
 

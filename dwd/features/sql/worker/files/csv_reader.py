@@ -18,7 +18,7 @@ from dwd.base.units import KIB, MIB
 from dwd.features.sql.core.catalogue import File
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.worker.files.compression import CHUNK_BYTES
-from dwd.features.sql.worker.files.conversion import Conversion, all_readable, notations_for
+from dwd.features.sql.worker.files.conversion import Conversion, build_readable_filter, notations_for
 from dwd.features.sql.worker.files.csv_layout import HEAD_ROWS, Head, Layout, detect_layout
 from dwd.features.sql.worker.files.csv_lines import (
     LINE_BYTES_MAX,
@@ -62,8 +62,8 @@ def bind_csv(source: Source) -> None:
             message = f"{groups[0].first.path} and {group.first.path} have no column in common"
             raise Failure.INVALID_FILE.error(message, hint="set header and names, or set union_by_name => true")
         names |= {name.lower(): name for name in group.names if name.lower() not in names}
-        group.settle_decimals()
-        group.settle_dotted_dates()
+        group.resolve_decimal_separators()
+        group.mark_dotted_dates_undecided()
     if unknown := groups[0].declared.keys() - names.keys():
         message = f"{groups[0].first.path} has no column {min(unknown)!r}"
         raise Failure.INVALID_READ.error(
@@ -72,7 +72,7 @@ def bind_csv(source: Source) -> None:
     types = {
         name: common_type(part.columns[key] for part in groups if key in part.columns) for key, name in names.items()
     }
-    source.create_union_view([group.relation(number, len(groups), types) for number, group in enumerate(groups)])
+    source.create_union_view([group.build_relation(number, len(groups), types) for number, group in enumerate(groups)])
 
 
 def _group_files(source: Source) -> list[_Group]:
@@ -142,7 +142,7 @@ class _Group:
         self._keeps_header = layout.width == 1 and bool(layout.header)
         self.names = _name_columns(source, layout)
         declared = {**options.get("columns", {}), **options.get("types", {})}
-        self.declared = {name.lower(): source.type_named(kind) for name, kind in declared.items()}
+        self.declared = {name.lower(): source.parse_type(kind) for name, kind in declared.items()}
         numbers = [form for form in NUMBERS if form.decimal in {"", options.get("decimal_separator", form.decimal)}]
         short, symmetric = ((), ()) if "dateformat" in options else (SHORT_DATES, SYMMETRIC_DATES)
         temporal = [*temporal_notations(options, "-/."), *DATES_WITH_NAMES]
@@ -188,7 +188,7 @@ class _Group:
             if self._source.is_sample_complete(count, size):
                 break
 
-    def settle_decimals(self) -> None:
+    def resolve_decimal_separators(self) -> None:
         """Decides whether the separator in 1.234 or 1,234 marks decimals or thousands, using the other columns and the
         delimiter.
         """
@@ -205,15 +205,15 @@ class _Group:
             elif best and len(candidates.decimals) > 1:
                 why = "is among numbers whose separator could mark decimals or thousands"
                 if len(shown) == 1 and (has_commas or not lists or best.decimal == ","):
-                    candidates.settle_decimal(min(shown))
+                    candidates.set_decimal_separator(min(shown))
                 elif best.decimal == "." and (delimiter == "," or (delimiter != ";" and not shown)):
-                    candidates.settle_decimal(".")
+                    candidates.set_decimal_separator(".")
                 elif best.decimal == ",":
                     self._leave_undecided(key, position, why)
                 else:
                     candidates.mark_ambiguous(why)
 
-    def settle_dotted_dates(self) -> None:
+    def mark_dotted_dates_undecided(self) -> None:
         """Leaves values like 22.04.01 undecided, because they may also be versions."""
         for position, (key, candidates) in enumerate(self.columns.items(), 1):
             best = candidates.best()
@@ -232,7 +232,7 @@ class _Group:
         if self._source.usage.needs(name):
             self._source.query.notify(f"column {name!r} of {self.first.path} {text}")
 
-    def relation(self, number: int, scans: int, types: Mapping[str, str]) -> DuckDBPyRelation:
+    def build_relation(self, number: int, scans: int, types: Mapping[str, str]) -> DuckDBPyRelation:
         source, dialect = self._source, self._layout.dialect
         fields = {key: f"read#field{index}" for index, key in enumerate(self.columns)}
         options = {
@@ -257,7 +257,7 @@ class _Group:
             for index, name in enumerate(types, 1)
         ]
         if self._options.get("ignore_errors"):
-            scan = scan.filter(all_readable(conversions))
+            scan = scan.filter(build_readable_filter(conversions))
         return source.project(scan, {conversion.name: conversion for conversion in conversions})
 
     def _build_conversion(self, name: str, kind: str, field: str | None, position: int) -> Conversion:
@@ -279,7 +279,7 @@ class _Group:
         return Conversion(
             name=name,
             text=text,
-            type=self._source.type_named(kind) if declared is None else declared,
+            type=self._source.parse_type(kind) if declared is None else declared,
             notation=notation,
             option="types",
             declared=declared is not None,

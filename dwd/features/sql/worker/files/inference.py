@@ -71,7 +71,7 @@ class Candidates:
             else set()
         )
 
-    def settle_decimal(self, decimal: str) -> None:
+    def set_decimal_separator(self, decimal: str) -> None:
         self._fitting = [notation for notation in self._fitting if notation.decimal in {"", decimal}]
 
     def keep_as_text(self) -> None:

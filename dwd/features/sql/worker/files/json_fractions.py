@@ -17,7 +17,7 @@ _LONG = re2.compile(rb"[1-9][\d.]{17,}[1-9]|\d{14}\.")
 _FRACTION = re.compile(rb"(?<![\w.+-])(?=[-\d.]{16})-?\d++\.\d++(?![eE.])")
 
 
-def with_long_fractions_quoted(chunks: Iterable[bytes]) -> Iterator[bytes]:
+def quote_long_fractions(chunks: Iterable[bytes]) -> Iterator[bytes]:
     in_string = False
     for block in _split_between_tokens(chunks):
         parts, start = list[bytes](), 0

@@ -14,7 +14,7 @@ from duckdb.sqltypes import VARCHAR
 
 from dwd.features.sql.core.catalogue import File
 from dwd.features.sql.worker.files.conversion import INTEGERS, Conversion
-from dwd.features.sql.worker.files.json_fractions import with_long_fractions_quoted
+from dwd.features.sql.worker.files.json_fractions import quote_long_fractions
 from dwd.features.sql.worker.files.json_shapes import Fraction, Integer, Shape
 from dwd.features.sql.worker.files.notations import JSON_TIMESTAMP, UUID, Notation, temporal_notations
 from dwd.features.sql.worker.files.source import SAMPLE_BYTES_MIN, SAMPLE_FILES, Source
@@ -34,7 +34,7 @@ def bind_json(source: Source) -> None:
 
 def _register_files(source: Source, *, fractions: bool) -> list[str]:
     def read_text(file: File) -> Iterator[bytes]:
-        return with_long_fractions_quoted(source.read_text(file)) if fractions else source.read_text(file)
+        return quote_long_fractions(source.read_text(file)) if fractions else source.read_text(file)
 
     return [source.query.files.add(file, partial(read_text, file)) for file in source.files]
 
@@ -54,7 +54,7 @@ def _read_declared(source: Source) -> DuckDBPyRelation:
     declared = dict(source.options["columns"])
     columns: dict[str, Expression | Conversion] = {name: col(name) for name in declared}
     for name in columns:
-        kind = source.type_named(declared[name])
+        kind = source.parse_type(declared[name])
         if kind.id in INTEGERS or (kind.id in {"date", "timestamp"} and f"{kind.id}format" not in source.options):
             conversion = Conversion(
                 name=name,
@@ -66,7 +66,7 @@ def _read_declared(source: Source) -> DuckDBPyRelation:
                 lenient=source.options.get("ignore_errors", False),
             )
             declared[name], columns[name] = "VARCHAR", conversion
-    as_text = any(source.type_named(kind) == VARCHAR for kind in source.options["columns"].values())
+    as_text = any(source.parse_type(kind) == VARCHAR for kind in source.options["columns"].values())
     return source.project(_scan(source, declared, fractions=as_text), columns)
 
 

@@ -185,18 +185,18 @@ class Shape:
             )
         return members
 
-    def structure(self) -> DuckDBPyType:
+    def build_plain_type(self) -> DuckDBPyType:
         """Returns this shape's DuckDB type, with every string typed as VARCHAR rather than as a date or UUID."""
         connection = self._source.query.connection
         if self.is_struct and self.has_plain_keys:
-            return connection.struct_type({key: field.structure() for key, field in self.fields.items()})
+            return connection.struct_type({key: field.build_plain_type() for key, field in self.fields.items()})
         if self.kind is list:
-            return connection.list_type(self._get_element().structure())
+            return connection.list_type(self._get_element().build_plain_type())
         if self.kind is dict:
-            return connection.map_type(VARCHAR, self._get_element().structure())
+            return connection.map_type(VARCHAR, self._get_element().build_plain_type())
         number = common_type([self._numbers]).replace("VARCHAR", "JSON").replace(LONG_DECIMAL, "JSON")
         scalars: dict[type | None, str] = {str: "VARCHAR", bool: "BOOLEAN", None: "JSON"}
-        return self._source.type_named(scalars.get(self.kind, number))
+        return self._source.parse_type(scalars.get(self.kind, number))
 
     def _keep_as_json(self, value: Expression) -> Expression:
         """Leaves a value as JSON. Sorting a mix of numbers and strings fails, because JSON sorts as text."""
@@ -224,7 +224,7 @@ class Shape:
         """Lets DuckDB convert a whole nested value, and checks that no data was lost. The check treats 1.0 as equal to
         1.
         """
-        value = self._parse_as(text, str(self.structure()))
+        value = self._parse_as(text, str(self.build_plain_type()))
         documents = (call("to_json", value), call("json", text))
         whole = call("json_contains", *(call("regexp_replace", side, r"\.0\b", "", "g") for side in documents))
         failure = error_expression(
@@ -284,12 +284,12 @@ class Shape:
             failure = error_expression(
                 f"column {name!r}", text, why, "use the columns option to read it as a DOUBLE, which rounds the numbers"
             )
-            return case_when(text.isnotnull(), failure).cast(self._source.type_named("DOUBLE"))
+            return case_when(text.isnotnull(), failure).cast(self._source.parse_type("DOUBLE"))
         notation = BOOLEANS[0] if self.kind is bool else candidates.best(kind)
         return Conversion(
             name=name,
             text=text,
-            type=self._source.type_named(kind),
+            type=self._source.parse_type(kind),
             notation=notation,
             option="columns",
             lenient=self._source.options.get("ignore_errors", False),

@@ -34,7 +34,7 @@ _JSON = re.compile(r"(?:Malformed JSON|JSON transform error) in file.*?(?=\s*(?:
 _JSON_HINT = "fix the file, or set columns; for JSON Lines, set ignore_errors => true to read such lines as NULL"
 
 
-def reader_error(text: str) -> DwError | None:
+def translate_reader_error(text: str) -> DwError | None:
     """Converts a CSV or JSON reader error to sql.invalid_file. Returns None for any other error."""
     if re.match(URL_PREFIX, text) and HINT_MARK in text:
         message, _, hint = text.rpartition(HINT_MARK)

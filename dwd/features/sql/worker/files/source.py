@@ -14,7 +14,7 @@ from duckdb import DuckDBPyRelation, Expression, StarExpression, col
 from duckdb.sqltypes import VARCHAR, DuckDBPyType
 
 from dwd.base.errors import DwError
-from dwd.base.sql_text import identifier
+from dwd.base.sql_text import quote_identifier
 from dwd.base.units import MIB
 from dwd.features.sql.core.catalogue import File
 from dwd.features.sql.core.decoding import decode_to_utf8
@@ -72,7 +72,7 @@ class Source:
 
     def read_text(self, file: File) -> Iterator[bytes]:
         """Yields the content in UTF-8. Raises sql.invalid_file."""
-        chunks = self.query.files.chunks(file)
+        chunks = self.query.files.read_chunks(file)
         if compression := compression_of(file.path, self.options.get("compression", "auto")):
             chunks = decompress_chunks(chunks, compression, file.path)
         lenient = bool(self.options.get("ignore_errors"))
@@ -81,7 +81,7 @@ class Source:
     def pick_options(self, *names: str) -> dict[str, object]:
         return {name: self.options[name] for name in names if name in self.options}
 
-    def type_named(self, name: str) -> DuckDBPyType:
+    def parse_type(self, name: str) -> DuckDBPyType:
         try:
             return self.query.connection.sqltype(name)
         except duckdb.Error:
@@ -92,12 +92,12 @@ class Source:
         """Makes a view of one of DuckDB's readers."""
         hive = {"hive_types": self.partitions} if self.partitions else {}
         arguments = {**options, **hive, "hive_partitioning": bool(hive)}
-        view = identifier(name)
+        view = quote_identifier(name)
         self.query.connection.execute(f"SET VARIABLE {view} = ?", [{"paths": urls, **arguments}])
-        given = "".join(f", {identifier(option)} => (${view}).{identifier(option)}" for option in arguments)
+        given = "".join(f", {quote_identifier(option)} => (${view}).{quote_identifier(option)}" for option in arguments)
         # Without defer_binding DuckDB would open the files here, and again for the statement.
         self.query.connection.execute(
-            f"CREATE TEMP VIEW {view} WITH (defer_binding) AS FROM {identifier(reader)}((${view}).paths{given})"
+            f"CREATE TEMP VIEW {view} WITH (defer_binding) AS FROM {quote_identifier(reader)}((${view}).paths{given})"
         )
 
     def scan(self, number: int, reader: str, urls: Sequence[str], options: Options) -> DuckDBPyRelation:
@@ -107,7 +107,7 @@ class Source:
             raise Failure.TOO_MANY_FILES.error(message, hint="match only the files of one table")
         name = f"{self.name}#{number}"
         self.create_view(name, reader, urls, {**options, "filename": FILE_COLUMN})
-        return self.query.connection.sql(f"FROM {identifier(name)}")
+        return self.query.connection.sql(f"FROM {quote_identifier(name)}")
 
     def project(self, scan: DuckDBPyRelation, columns: Mapping[str, Expression | Conversion]) -> DuckDBPyRelation:
         """Selects these columns from a scan, followed by the filename and partition columns."""

@@ -85,7 +85,7 @@ class FoundFiles(AbstractFileSystem):  # type: ignore[misc]
             return OpenFile(file.size, partial(self.read_range, file))
         return OpenStream(content, self._fail)
 
-    def chunks(self, file: File) -> Iterator[bytes]:
+    def read_chunks(self, file: File) -> Iterator[bytes]:
         """Yields the file's stored bytes. Prefetching starts only after the first part, which may be all that a sample
         needs.
         """

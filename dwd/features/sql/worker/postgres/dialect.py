@@ -7,7 +7,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 
 from dwd.base.errors import DwError
-from dwd.base.sql_text import identifier
+from dwd.base.sql_text import quote_identifier
 from dwd.features.sql.core.errors import Failure, position
 from dwd.features.sql.core.statements import Dialect, Value
 from dwd.features.sql.guard.check import check
@@ -49,8 +49,10 @@ def check_postgres(query: Query) -> tuple[Checked, Callable[[int], int]]:
         name = _RELATIONS[path]
         connection.register(name, build_catalog_table(name, contents.rows(name)))
         if len(path) > 1:
-            connection.execute(f"CREATE SCHEMA IF NOT EXISTS {identifier(path[0])}")
-            connection.execute(f"CREATE VIEW {identifier(path[0])}.{identifier(path[1])} AS FROM {identifier(name)}")
+            connection.execute(f"CREATE SCHEMA IF NOT EXISTS {quote_identifier(path[0])}")
+            connection.execute(
+                f"CREATE VIEW {quote_identifier(path[0])}.{quote_identifier(path[1])} AS FROM {quote_identifier(name)}"
+            )
     reads = tuple(_parse_list_parameters(read, query.statement.parameters.values()) for read in checked.reads)
     return replace(checked, reads=reads), lambda offset: original(checked.position(offset))
 

@@ -11,7 +11,7 @@ from typing import LiteralString
 
 from duckdb import DuckDBPyConnection
 
-from dwd.base.sql_text import identifier
+from dwd.base.sql_text import quote_identifier
 from dwd.features.sql.worker.postgres.contents import Contents
 
 _VARIABLE = re.compile(r"getvariable\('(\w+)'\)")
@@ -104,7 +104,7 @@ def define_macros(connection: DuckDBPyConnection, wanted: frozenset[str], conten
     variables: set[str] = set()
     for names, definition in _MACROS.items():
         for name in wanted.intersection(names.split()):
-            connection.execute(f"CREATE TEMP MACRO {identifier(name)}{definition}")
+            connection.execute(f"CREATE TEMP MACRO {quote_identifier(name)}{definition}")
             variables.update(_VARIABLE.findall(definition))
     for variable in variables:
         if variable == "keywords":
@@ -114,5 +114,5 @@ def define_macros(connection: DuckDBPyConnection, wanted: frozenset[str], conten
             )
         else:
             pairs = contents.lookup(variable)
-            statement = f"SET VARIABLE {identifier(variable)} = map(?::VARCHAR[], ?::VARCHAR[])"
+            statement = f"SET VARIABLE {quote_identifier(variable)} = map(?::VARCHAR[], ?::VARCHAR[])"
             connection.execute(statement, [list(pairs), list(pairs.values())])

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import pairwise
 
-from dwd.base.sql_text import identifier
+from dwd.base.sql_text import quote_identifier
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.guard.checked import Checked
 from dwd.features.sql.guard.edits import Edit
@@ -38,7 +38,7 @@ def stub_read_calls(text: str) -> list[Edit]:
     # A name that first stands behind AS or a bracket is an alias, which a column would hide from GROUP BY.
     before = {token.name: earlier.word for earlier, token in reversed(list(pairwise(lexemes))) if token.name}
     names = [name for name, word in before.items() if word not in {"as", ")"} and name not in _NO_COLUMNS]
-    columns, edits = ", ".join(f"NULL AS {identifier(name)}" for name in names), []
+    columns, edits = ", ".join(f"NULL AS {quote_identifier(name)}" for name in names), []
     for call in calls:
         uses = " AND ".join(f"{token.text} IS NULL" for token in call if token.kind is Kind.PARAMETER)
         edits.append(Edit(call[0].start, call[-1].end, f"(SELECT {columns} WHERE {uses})"))

@@ -16,7 +16,7 @@ import duckdb
 from duckdb.sqltypes import DuckDBPyType
 
 from dwd.base.errors import DwError
-from dwd.base.sql_text import identifier
+from dwd.base.sql_text import quote_identifier
 from dwd.features.sql.core.catalogue import Catalogue, View
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.guard.checked import Checked, Node, Vocabulary
@@ -80,7 +80,7 @@ class TypedTree:
     def columns(self, scope: Scope, source: Node, table: str = "") -> dict[str, str]:
         """Returns the names and types of `*` or `table.*` in a source. It is empty if they do not bind."""
         for joined in tables_of(source):
-            if (entry := scope.with_query(joined)) and id(entry) not in self._stand_ins:
+            if (entry := scope.find_with_query(joined)) and id(entry) not in self._stand_ins:
                 types = self._bind_star(scope, joined | {"column_name_alias": []}, "")
                 is_typed = types and not any('"NULL"' in kind for kind in types.values())
                 self._stand_ins[id(entry)] = _build_stub(entry["key"], types) if is_typed else entry
@@ -182,7 +182,7 @@ class TypedTree:
 
     def _columns_of(self, name: str) -> dict[str, str]:
         if name in self._files and name not in self._columns:
-            view = self.connection.sql(f"FROM {identifier(name)}")
+            view = self.connection.sql(f"FROM {quote_identifier(name)}")
             self._columns[name] = dict(zip(view.columns, map(str, view.types), strict=True))
         return self._columns.get(name, {})
 

@@ -32,7 +32,7 @@ class Scope:
             yield scope
             scope = scope.outer
 
-    def with_query(self, source: Node) -> Node:
+    def find_with_query(self, source: Node) -> Node:
         """Returns the entry of the WITH query that a source names, or an empty node."""
         name = "" if source.get("schema_name") else fold_case(source.get("table_name", ""))
         visible = (entry for scope in self.chain() for entry in reversed(scope.with_queries))
@@ -107,7 +107,7 @@ class Scopes:
         for source in tables_of(scope.source):
             if table and table != fold_case(alias_of(source)):
                 continue
-            named: Node = scope.with_query(source).get("value", {})
+            named: Node = scope.find_with_query(source).get("value", {})
             renamed = [fold_case(alias) for alias in source.get("column_name_alias") or named.get("aliases", ())]
             if "function" in source and name in (renamed[:1] or [fold_case(source.get("alias", ""))]):
                 return dict(source["function"])

@@ -81,7 +81,9 @@ class Conditions:
             left, right = node["left"], node["right"]
             return self._parse_comparison(left, how, right) or self._parse_comparison(right, _MIRRORED[how], left)
         if node.get("type") == "COMPARE_IN":
-            return self._parse_membership(node["children"][0], lambda: self._constants.each_text(node["children"][1:]))
+            return self._parse_membership(
+                node["children"][0], lambda: self._constants.evaluate_texts(node["children"][1:])
+            )
         if (unnested := _find_any_list(node)) is not None:
             return self._parse_membership(node["child"], lambda: self._constants.texts(unnested))
         if name == "contains" and given[1:]:
@@ -89,7 +91,9 @@ class Conditions:
         return self._parse_match(name, given) if name in _BEGINS | _LIKE and given[1:] else None
 
     def _parse_match(self, name: str, given: list[Node]) -> Test | None:
-        if (column := self._text_column(given[0])) is None or (texts := self._constants.each_text(given[1:])) is None:
+        if (column := self._text_column(given[0])) is None or (
+            texts := self._constants.evaluate_texts(given[1:])
+        ) is None:
             return None
         if name in _BEGINS:
             return column, (prefix_range(texts[0].encode()),), True

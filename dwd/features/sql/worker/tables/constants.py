@@ -52,12 +52,12 @@ class Constants:
     def texts(self, node: Node) -> list[str] | None:
         """Returns the items of a list."""
         if function_name(node) == "list_value":
-            return self.each_text(arguments(node))
+            return self.evaluate_texts(arguments(node))
         value = self._values.get(node["identifier"]) if node["class"] == "PARAMETER" else None
         items = [item for item in value if isinstance(item, str)] if isinstance(value, tuple) else []
         return items if isinstance(value, tuple) and len(items) == len(value) else None
 
-    def each_text(self, expressions: Iterable[Node]) -> list[str] | None:
+    def evaluate_texts(self, expressions: Iterable[Node]) -> list[str] | None:
         values = [self.text(item) for item in expressions]
         return None if None in values else [item for item in values if item is not None]
 

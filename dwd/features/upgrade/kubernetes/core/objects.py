@@ -61,10 +61,10 @@ class Pod:
     restarts: int
 
 
-def stateful_set_of(document: Document) -> StatefulSet:
+def parse_stateful_set(document: Document) -> StatefulSet:
     """Parses a StatefulSet. Raises InvalidArgument if it does not match the Helm chart."""
     metadata, spec = document["metadata"], document["spec"]
-    repository, release = _split_image(daemon_of(spec["template"]["spec"])["image"])
+    repository, release = _split_image(get_daemon_container(spec["template"]["spec"])["image"])
     strategy = spec["updateStrategy"]
     return StatefulSet(
         name=metadata["name"],
@@ -77,14 +77,14 @@ def stateful_set_of(document: Document) -> StatefulSet:
     )
 
 
-def pod_of(document: Document) -> Pod:
+def parse_pod(document: Document) -> Pod:
     """Parses a pod. Raises InvalidArgument if it does not match the Helm chart."""
     status = document.get("status", {})
     daemon = find_named_entry(status.get("containerStatuses", ()), DAEMON) or {}
     prepare = find_named_entry(status.get("initContainerStatuses", ()), PREPARE) or {}
     return Pod(
         uid=document["metadata"]["uid"],
-        release=_split_image(daemon_of(document["spec"])["image"])[1],
+        release=_split_image(get_daemon_container(document["spec"])["image"])[1],
         created_unix_ms=unix_ms_of(document["metadata"]["creationTimestamp"]),
         ending="deletionTimestamp" in document["metadata"],
         running="running" in daemon.get("state", {}),
@@ -93,7 +93,7 @@ def pod_of(document: Document) -> Pod:
     )
 
 
-def daemon_of(pod_spec: Document) -> Document:
+def get_daemon_container(pod_spec: Document) -> Document:
     """Returns the daemon's container. Raises InvalidArgument."""
     if (container := find_named_entry(pod_spec["containers"], DAEMON)) is None:
         raise InvalidArgument(

@@ -14,7 +14,7 @@ from dwd.base.errors import Corrupt, NotFound, SafetyRefused
 from dwd.base.installation import Fitness
 from dwd.base.json_form import from_json, to_json
 from dwd.base.units import counted
-from dwd.features.upgrade.kubernetes.core.objects import Document, daemon_of, find_named_entry, unix_ms_of
+from dwd.features.upgrade.kubernetes.core.objects import Document, find_named_entry, get_daemon_container, unix_ms_of
 
 PREFIX = "examine-"
 CONFIG = "/etc/dwd/dwd.toml"
@@ -43,7 +43,7 @@ def find_current_check(pod: Document, image: str, now_unix_ms: int) -> str | Non
 
 def build_check_patch(pod: Document, image: str) -> Document:
     """Returns the patch that adds an ephemeral container. Raises SafetyRefused if the pod has too many."""
-    metadata, daemon, count = pod["metadata"], daemon_of(pod["spec"]), len(_list_check_containers(pod))
+    metadata, daemon, count = pod["metadata"], get_daemon_container(pod["spec"]), len(_list_check_containers(pod))
     if count >= EXAMINATIONS_MAX:
         raise SafetyRefused(
             "kubernetes.examined_often",

@@ -55,7 +55,7 @@ def plan_switch(found: StatefulSet, pods: Mapping[int, Pod], ordinal: int, relea
     return Switch(changes=_build_patch(found, release, partition), delete=None)
 
 
-def installation(found: StatefulSet, pod: Pod, ordinal: int) -> Installation:
+def installation_of_pod(found: StatefulSet, pod: Pod, ordinal: int) -> Installation:
     """Returns the pod's release and state. A pod about to be replaced counts as switched but not running.
 
     Each switch creates a new pod, so its age and restart count cover the time since the last switch.

@@ -13,7 +13,7 @@ from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_number
 from dwd.base.regions import Federation, Region
 from dwd.base.units import DAY_SECONDS
-from dwd.features.upgrade.core.arguments import bad_arguments, parse_spec
+from dwd.features.upgrade.core.arguments import bad_arguments_error, parse_spec
 from dwd.features.upgrade.regions.core.values import RAMP_WEIGHTS
 from dwd.meta.core.control.job_rows import JobArgument, arguments_of
 
@@ -34,7 +34,10 @@ class RolloutSpec:
         """Returns the regions in order: by default, witnesses first and the local region last. Raises NotFound."""
         if self.regions:
             return [federation.charter.region_by_name(name) for name in self.regions]
-        return [*sorted(federation.others(), key=lambda region: (not region.witness, region.name)), federation.own]
+        return [
+            *sorted(federation.other_regions(), key=lambda region: (not region.witness, region.name)),
+            federation.own,
+        ]
 
 
 def parse_rollout_spec(arguments: Mapping[str, str]) -> RolloutSpec:
@@ -42,20 +45,20 @@ def parse_rollout_spec(arguments: Mapping[str, str]) -> RolloutSpec:
     roll = {name: value for name, value in arguments.items() if name not in _OWN}
     spec = parse_spec(roll)
     if spec.canary:
-        raise bad_arguments(
+        raise bad_arguments_error(
             "a multi-region upgrade does not accept a canary", "omit the canary; each region chooses its own"
         )
     hold = parse_number(arguments.get("hold", str(HOLD_SECONDS)))
     if hold is None or hold > DAY_SECONDS:
-        raise bad_arguments("hold is out of range", f"specify 0 to {DAY_SECONDS} seconds")
+        raise bad_arguments_error("hold is out of range", f"specify 0 to {DAY_SECONDS} seconds")
     gates = set(_split_list(arguments.get("approve", GATES)))
     if gates != {"none"} and not (gates and gates <= set(map(str, RAMP_WEIGHTS))):
-        raise bad_arguments(
+        raise bad_arguments_error(
             "invalid weight to approve", f"specify one or more of {', '.join(map(str, RAMP_WEIGHTS))}, or none"
         )
     regions = _split_list(arguments.get("regions", ""))
     if len(set(regions)) < len(regions):
-        raise bad_arguments("a region is listed twice", "list each region once, in upgrade order")
+        raise bad_arguments_error("a region is listed twice", "list each region once, in upgrade order")
     return RolloutSpec(
         target=spec.target,
         regions=regions,

@@ -101,6 +101,6 @@ def record_uptime(activation: ActivationRecord, seconds: float, *, probation_sec
     return replace(activation, standing=ActivationStatus.SETTLED, was_ready=True, strikes=0)
 
 
-def longer_pause(seconds: float) -> float:
+def next_restart_delay(seconds: float) -> float:
     """Returns the next restart back-off, after a start that followed a pause of `seconds` failed quickly."""
-    return backoff.doubled(seconds, PAUSE_SECONDS_FIRST, PAUSE_SECONDS_MAX)
+    return backoff.double_pause(seconds, PAUSE_SECONDS_FIRST, PAUSE_SECONDS_MAX)

@@ -42,7 +42,7 @@ class _Head:
     format: int
 
 
-def signed_message(encoded: bytes) -> bytes:
+def message_to_sign(encoded: bytes) -> bytes:
     return _PURPOSE + encoded
 
 
@@ -51,7 +51,7 @@ def verify_manifest(encoded: bytes, signature: bytes, trusted: Mapping[str, byte
 
     Raises PermissionDenied (no trusted key did), VersionRefused (a later format), Corrupt, InvalidArgument.
     """
-    message = signed_message(encoded)
+    message = message_to_sign(encoded)
     signer = next((name for name, key in trusted.items() if is_signed(key, signature, message)), None)
     if signer is None:
         raise PermissionDenied(

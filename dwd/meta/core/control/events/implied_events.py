@@ -42,7 +42,7 @@ _IMPLIED: Mapping[type[object], Callable[[Reader, Any], Iterator[RecordEvent]]] 
     SetQuota: of_cluster.set_quota,
     commands.LeaseJob: of_jobs.lease_job,
     commands.FinishJob: of_jobs.finish_job,
-    commands.AskJob: of_jobs.ask_job,
+    commands.AskJob: of_jobs.job_request_events,
 }
 
 

@@ -135,7 +135,7 @@ def set_document(_reader: Reader, command: SetBucketDocument) -> Iterator[Record
 
 
 def set_quota(reader: Reader, command: SetQuota) -> Iterator[RecordEvent]:
-    read_quota = quotas.federal_quota if command.all_regions else quotas.quota
+    read_quota = quotas.read_federation_quota if command.all_regions else quotas.read_quota
     if command.holder is Holder.BUCKET and read_quota(reader, command.holder, command.name) != command.quota:
         limits = {"bytes": command.quota.bytes, "objects": command.quota.objects}
         amounts = " and ".join(f"{limit:,} {unit}" for unit, limit in limits.items() if limit)

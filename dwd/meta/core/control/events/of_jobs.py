@@ -75,7 +75,7 @@ def finish_job(reader: Reader, command: FinishJob) -> Iterator[RecordEvent]:
         )
 
 
-def ask_job(reader: Reader, command: AskJob) -> Iterator[RecordEvent]:
+def job_request_events(reader: Reader, command: AskJob) -> Iterator[RecordEvent]:
     return _make_job_event(reader, command.job, *_REQUEST_EVENTS[command.wish])
 
 

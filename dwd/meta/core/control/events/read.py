@@ -26,10 +26,10 @@ _COLUMNS = "event, unix_ms, kind, text, about, severity, cause, asked_by"
 def answer(reader: Reader, query: EventQuery) -> EventsAnswer | EventAnswer:
     if isinstance(query, GetEvent):
         return _read_causal_chain(reader, query.event) if table.is_supported(reader) else EventAnswer()
-    return page(reader, query)
+    return list_events(reader, query)
 
 
-def page(reader: Reader, query: ListEvents) -> EventsAnswer:
+def list_events(reader: Reader, query: ListEvents) -> EventsAnswer:
     """Answers ListEvents."""
     return _read_page(reader, query) if table.is_supported(reader) else EventsAnswer()
 
@@ -43,7 +43,7 @@ def _read_page(reader: Reader, query: ListEvents) -> EventsAnswer:
         after,
         query.before or newest + 1,
         query.severity,
-        *table.bounds_of(query.kinds),
+        *table.kinds_parameters(query.kinds),
         *query.about,
     ]
     source = "event_subjects AS first CROSS JOIN events USING (event)" if query.about else "events"
@@ -107,7 +107,7 @@ def _decode_event(row: Row) -> EventRow:
         unix_ms=unix_ms,
         kind=kind,
         text=reword_event(kind, text),
-        about=table.subjects_of(about),
+        about=table.split_subjects(about),
         severity=Severity(severity),
         cause=cause,
         by=by,

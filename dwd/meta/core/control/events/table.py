@@ -118,7 +118,7 @@ def append(tx: Tx, event: RecordEvent, unix_ms: int) -> int:
     if last is not None:
         unix_ms = max(unix_ms, last[1])
         number, elapsed_ms = last[0] + 1, last[2] + min(unix_ms - last[1], GAP_MS_MAX)
-        rows_before = last[3] + 1 + len(subjects_of(last[4]))
+        rows_before = last[3] + 1 + len(split_subjects(last[4]))
     cause = next(filter(None, (find(tx, cause, unix_ms) for cause in event.causes)), 0)
     about = tuple(dict.fromkeys(filter(is_subject, event.about)))
     tx.run(
@@ -146,17 +146,17 @@ def append(tx: Tx, event: RecordEvent, unix_ms: int) -> int:
     return number
 
 
-def subjects_of(column: str) -> tuple[str, ...]:
+def split_subjects(column: str) -> tuple[str, ...]:
     return tuple(column.split("\n")) if column else ()
 
 
 def kinds_condition(kinds: tuple[str, ...]) -> LiteralString:
-    """Returns an SQL condition that matches these kinds and their subkinds. `bounds_of` gives its parameters."""
+    """Returns an SQL condition that matches these kinds and their subkinds. `kinds_parameters` gives its parameters."""
     condition = " OR ".join(["(kind >= ? AND kind < ?)"] * len(kinds)) or "1"
     return f"({condition})"
 
 
-def bounds_of(kinds: tuple[str, ...]) -> list[Value]:
+def kinds_parameters(kinds: tuple[str, ...]) -> list[Value]:
     # Of the letters of a kind, only the dot sorts before the slash.
     return [bound for kind in kinds for bound in (kind, f"{kind}/")]
 
@@ -167,7 +167,7 @@ def find(reader: Reader, cause: Cause, now_unix_ms: int = 0) -> int:
     row = reader.row(
         f"SELECT event, unix_ms FROM events WHERE event IN (SELECT event FROM {latest} ORDER BY event DESC LIMIT ?)"
         f" AND {kinds_condition(cause.kinds)} ORDER BY event DESC LIMIT 1",
-        (cause.about, SEARCHED_MAX, *bounds_of(cause.kinds)),
+        (cause.about, SEARCHED_MAX, *kinds_parameters(cause.kinds)),
     )
     return 0 if row is None or 0 < cause.within_ms < now_unix_ms - row[1] else int(row[0])
 
@@ -184,7 +184,7 @@ def _trim(tx: Tx, elapsed_ms_min: int, rows_before_min: int) -> None:
 def _remove(tx: Tx, number: int, about: str) -> int:
     """Deletes an event, and returns the number of rows deleted from both tables."""
     ((removed,),) = tx.rows("SELECT rows_before FROM events ORDER BY event LIMIT 1")
-    subjects = [(subject, number) for subject in subjects_of(about)]
+    subjects = [(subject, number) for subject in split_subjects(about)]
     tx.run_many("DELETE FROM event_subjects WHERE subject = ? AND event = ?", subjects)
     tx.run("DELETE FROM events WHERE event = ?", (number,))
     rows = 1 + len(subjects)

@@ -17,7 +17,7 @@ def change_iam(control: Control, command: ChangeIam, at: At) -> Receipt:
     with control.tx.tentatively():
         if command.key is not None:
             _ = users.create_access_key(control, command.key, at)
-            local_changes.track(control, command.key, at)
+            local_changes.record_local_change(control, command.key, at)
         for edit in command.edits:
             table.apply_edit(control, edit)
             if accounts.is_replicated(control.tx):

@@ -81,6 +81,6 @@ class IamEdit:
     attributes: tuple[IamAttribute, ...] = ()
 
 
-def edit_of(kind: Entity, name: str, attributes: Attributes, verb: Verb = Verb.UPDATE) -> IamEdit:
+def build_edit(kind: Entity, name: str, attributes: Attributes, verb: Verb = Verb.UPDATE) -> IamEdit:
     changes = tuple(IamAttribute(name=key, value=value) for key, value in attributes.items())
     return IamEdit(kind=kind, name=name, verb=verb, attributes=changes)

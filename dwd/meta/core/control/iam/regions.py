@@ -27,14 +27,14 @@ _BIRTHS = {Entity.USER: accounts.BORN, Entity.KEY: accounts.USER}
 _PREFIXES = {kind: f"iam/{kind.label}/" for kind in Entity if not kind.has_own_table}
 
 
-def account_of(reader: Reader, kind: Entity, name: str) -> Account:
+def find_account(reader: Reader, kind: Entity, name: str) -> Account:
     of_kind = AccountKind.KEY if kind is Entity.KEY else AccountKind.USER
     return accounts.find(reader, of_kind, _PREFIXES.get(kind, "") + name)
 
 
 def was_key_shared(reader: Reader, name: str) -> bool:
     """Returns whether an access key with this ID is replicated between regions, or ever was."""
-    return accounts.is_replicated(reader) and bool(account_of(reader, Entity.KEY, name).notes.seen)
+    return accounts.is_replicated(reader) and bool(find_account(reader, Entity.KEY, name).notes.seen)
 
 
 def is_disabled(reader: Reader, notes: Notes) -> bool:
@@ -43,24 +43,26 @@ def is_disabled(reader: Reader, notes: Notes) -> bool:
 
 def disabled_field(reader: Reader, kind: Entity, name: str, *, disabled: bool) -> dict[str, str | None]:
     """Returns the replicated field that says whether a user or key is disabled."""
-    attributes = table.attributes(reader, kind, name)
+    attributes = table.read_attributes(reader, kind, name)
     has_limits = len(attributes) > len(Entity.ROLE.list_referenced(attributes))
     return {DISABLED: "yes" if disabled else LIMITED if has_limits else None}
 
 
-def notes_of(reader: Reader, kind: Entity, name: str, only: Iterable[str] | None = None) -> dict[str, str | None]:
+def build_field_changes(
+    reader: Reader, kind: Entity, name: str, only: Iterable[str] | None = None
+) -> dict[str, str | None]:
     """Returns the field changes that copy an entity's local attributes to its replicated record.
 
     If `only` is given, just the attributes that it names are copied.
     """
-    attributes = table.attributes(reader, kind, name)
-    changed = {*attributes, *_extract_attributes(account_of(reader, kind, name).notes)} if only is None else only
+    attributes = table.read_attributes(reader, kind, name)
+    changed = {*attributes, *_extract_attributes(find_account(reader, kind, name).notes)} if only is None else only
     return {_NOTE + key: attributes.get(key) for key in changed}
 
 
 def share(control: Control, kind: Entity, name: str, at: At, only: Iterable[str] | None = None) -> None:
     """Records a local change for replication to other regions."""
-    account, changes = account_of(control.tx, kind, name), notes_of(control.tx, kind, name, only)
+    account, changes = find_account(control.tx, kind, name), build_field_changes(control.tx, kind, name, only)
     if kind.has_own_table:
         changes |= disabled_field(control.tx, kind, name, disabled=is_disabled(control.tx, account.notes))
     accounts.edit(control, account, changes, at)
@@ -69,7 +71,7 @@ def share(control: Control, kind: Entity, name: str, at: At, only: Iterable[str]
 def share_existing(control: Control, at: At) -> None:
     """Records the existing IAM entities for replication when a cluster becomes a region. Skips users and keys."""
     for kind in _PREFIXES:
-        for name in table.names(control.tx, kind):
+        for name in table.list_names(control.tx, kind):
             share(control, kind, name, at)
 
 
@@ -88,7 +90,7 @@ def list_unapplied(reader: Reader) -> list[Account]:
     return [
         record
         for record in records
-        if table.attributes(reader, *_identify_entity(record)) != _extract_attributes(record.notes)
+        if table.read_attributes(reader, *_identify_entity(record)) != _extract_attributes(record.notes)
     ]
 
 

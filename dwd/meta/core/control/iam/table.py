@@ -60,13 +60,13 @@ def is_supported(reader: Reader) -> bool:
     return has_version(reader, VERSION)
 
 
-def attributes(reader: Reader, kind: Entity, name: str) -> dict[str, str]:
+def read_attributes(reader: Reader, kind: Entity, name: str) -> dict[str, str]:
     """Returns an entity's attributes, or an empty dict if it does not exist."""
     statement = "SELECT attribute, value FROM iam WHERE kind = ? AND name = ? ORDER BY 1"
     return {key: value for key, value in reader.rows(statement, (kind, name))} if is_supported(reader) else {}  # noqa: C416
 
 
-def names(reader: Reader, kind: Entity, attribute: str = CREATED) -> list[str]:
+def list_names(reader: Reader, kind: Entity, attribute: str = CREATED) -> list[str]:
     """Returns the entities of a kind that have the attribute."""
     statement = "SELECT name FROM iam WHERE attribute = ? AND kind = ? ORDER BY 1"
     return [name for (name,) in reader.rows(statement, (attribute, kind))] if is_supported(reader) else []
@@ -81,7 +81,7 @@ def describe_entities(reader: Reader) -> list[str]:
 def write(control: Control, kind: Entity, name: str, wanted: Attributes) -> None:
     """Replaces all attributes of an entity. Removing or replacing an identity provider signs its operators out."""
     if is_supported(control.tx):
-        old = attributes(control.tx, kind, name) if kind is Entity.PROVIDER else {}
+        old = read_attributes(control.tx, kind, name) if kind is Entity.PROVIDER else {}
         if old and (any(wanted.get(key) != old.get(key) for key in (CREATED, ISSUER)) or wanted.get(KEYS)):
             end_sign_on(control, name)
         control.tx.run("DELETE FROM iam WHERE kind = ? AND name = ?", (kind, name))
@@ -96,24 +96,24 @@ def apply_edit(control: Control, edit: IamEdit) -> None:
     if edit.verb is Verb.CREATE:
         _require_creatable(tx, kind, name)
     elif not _exists(tx, kind, name):
-        raise not_found(kind, name)
+        raise not_found_error(kind, name)
     if edit.verb is Verb.DELETE:
         _require_unused(tx, kind, name)
         write(control, kind, name, {})
         return
     changes = {change.name: change.value for change in edit.attributes}
-    wanted = {key: value for key, value in (attributes(tx, kind, name) | changes).items() if value}
+    wanted = {key: value for key, value in (read_attributes(tx, kind, name) | changes).items() if value}
     check_blob("".join(wanted.values()).encode())
     for target_kind, limit in REFERENCES_MAX.items():
         for target in target_kind.list_referenced({key: value for key, value in changes.items() if value}):
             if not _exists(tx, target_kind, target) and not _is_built_in(target_kind, target):
-                raise not_found(target_kind, target)
+                raise not_found_error(target_kind, target)
         if len(target_kind.list_referenced(wanted)) > limit:
             raise Busy("iam.limit", f"a {kind.label} can refer to at most {limit} of the kind {target_kind.label}")
     write(control, kind, name, wanted)
 
 
-def not_found(kind: Entity, name: str) -> NotFound:
+def not_found_error(kind: Entity, name: str) -> NotFound:
     noun = "oidc" if kind is Entity.PROVIDER else kind.label
     return NotFound("iam.not_found", f"{kind.label} {name[:128]!r} not found", hint=f"see `dwctl {noun} list`")
 
@@ -123,7 +123,7 @@ def _exists(reader: Reader, kind: Entity, name: str) -> bool:
         return reader.row("SELECT 1 FROM users WHERE name = ?", (name,)) is not None
     if kind is Entity.KEY:
         return reader.row("SELECT 1 FROM access_keys WHERE access_key = ?", (name,)) is not None
-    return bool(attributes(reader, kind, name))
+    return bool(read_attributes(reader, kind, name))
 
 
 def _is_built_in(kind: Entity, name: str) -> bool:
@@ -133,13 +133,13 @@ def _is_built_in(kind: Entity, name: str) -> bool:
 def _require_creatable(reader: Reader, kind: Entity, name: str) -> None:
     if kind.has_own_table or _exists(reader, kind, name) or _is_built_in(kind, name):
         raise AlreadyExists("iam.exists", f"{kind.label} {name} already exists", hint="choose another name")
-    if len(names(reader, kind)) >= ENTITIES_MAX:
+    if len(list_names(reader, kind)) >= ENTITIES_MAX:
         raise Busy("iam.limit", f"a cluster can have at most {ENTITIES_MAX} of the kind {kind.label}")
 
 
 def _require_unused(reader: Reader, kind: Entity, name: str) -> None:
     if holders := [
-        f"{entity.label} {label}" for entity in Entity for label in names(reader, entity, kind.reference(name))
+        f"{entity.label} {label}" for entity in Entity for label in list_names(reader, entity, kind.reference(name))
     ]:
         message = f"{kind.label} {name} is in use by {first_few(holders)}"
         raise Conflict("iam.in_use", message, hint="remove it from those first")

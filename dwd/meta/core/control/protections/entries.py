@@ -11,7 +11,7 @@ from dwd.base.units import format_period
 LABEL, RETENTION, HOLD = "label:", "retention:", "hold:"
 
 
-def entries(value: Classification) -> dict[str, Classification]:
+def split_classification(value: Classification) -> dict[str, Classification]:
     """Returns each label, retention and hold separately, under a key that identifies it across changes."""
     labels = [Classification(labels=(item,)) for item in value.labels]
     return {

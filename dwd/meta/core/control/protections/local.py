@@ -65,9 +65,9 @@ def finish_change(control: Control, one: Classified | Switched, at: At) -> None:
     Also records in the event history which protections the command ended.
     """
     if isinstance(one, Switched):
-        regions.share_framework(control, one.name, one.framework, at, on=one.on)
+        regions.replicate_framework(control, one.name, one.framework, at, on=one.on)
         if one.was_on and not one.on:
-            stored.record_ends(control, one.name, [f"enforcement of {one.framework.label}"], at, by=one.by)
+            stored.record_ended_protections(control, one.name, [f"enforcement of {one.framework.label}"], at, by=one.by)
     elif (written := stored.read(control.tx, one.name)) is not None:
         after = written if one.seen else merge_classifications(written, one.before)
         if one.name == ALL_BUCKETS:
@@ -78,7 +78,7 @@ def finish_change(control: Control, one: Classified | Switched, at: At) -> None:
                 after = replace(after, holds=tuple(h for h in after.holds if not h.everywhere or h in one.before.holds))
             after = _add_inherited(one.before, after, cluster)
             _store_and_replicate(control, one.name, one.before, after, at)
-        stored.record_ends(control, one.name, describe_removed(one.before, after), at)
+        stored.record_ended_protections(control, one.name, describe_removed(one.before, after), at)
 
 
 def _affected_names(command: commands.ClusterCommand) -> Iterator[tuple[str, bool]]:
@@ -101,7 +101,7 @@ def _change_all_buckets(control: Control, before: Classification, after: Classif
     changed = {item.data_class for item in {*before.holds} ^ {*after.holds}}
     changed |= {item.data_class for item in {*before.retentions} ^ {*after.retentions}}
     released = {(item.name, item.data_class) for item in before.holds} - {(h.name, h.data_class) for h in after.holds}
-    for name in stored.names(control.tx) if changed else ():
+    for name in stored.list_classified_buckets(control.tx) if changed else ():
         old = stored.read(control.tx, name)
         if old is not None and changed & old.possible_classes():
             holds = tuple(
@@ -127,5 +127,5 @@ def _add_inherited(before: Classification, after: Classification, cluster: Class
 
 
 def _store_and_replicate(control: Control, name: str, before: Classification, after: Classification, at: At) -> None:
-    regions.share_documents(control, name, stored.write(control, name, after, at), at)
+    regions.replicate_documents(control, name, stored.write(control, name, after, at), at)
     regions.share(control, name, before, after, at)

@@ -41,8 +41,8 @@ from dwd.meta.core.control.protections.entries import (
     LABEL,
     RETENTION,
     describe_removed,
-    entries,
     merge_classifications,
+    split_classification,
 )
 from dwd.meta.core.control.replication import accounts
 from dwd.meta.core.control.replication.accounts import DOCUMENT, DOCUMENT_ENCODING, PROTECTIONS
@@ -62,11 +62,11 @@ def is_replicated(reader: Reader) -> bool:
     return has_version(reader, RECORDS_VERSION) and accounts.is_replicated(reader)
 
 
-def account_of(reader: Reader, name: str) -> Account:
+def read_protection_account(reader: Reader, name: str) -> Account:
     return accounts.find(reader, AccountKind.USER, PROTECTIONS + name)
 
 
-def names(reader: Reader) -> list[str]:
+def list_protected_names(reader: Reader) -> list[str]:
     """Returns the bucket names that have an account of replicated protections."""
     statement = "SELECT name FROM accounts WHERE kind = ? AND name GLOB ? ORDER BY 1"
     rows = reader.rows(statement, (AccountKind.USER, f"{PROTECTIONS}*")) if is_replicated(reader) else ()
@@ -75,11 +75,11 @@ def names(reader: Reader) -> list[str]:
 
 def start_replication(control: Control, at: At) -> None:
     """Adds all existing protections to their accounts when the cluster becomes a region."""
-    for name in (ALL_BUCKETS, *stored.names(control.tx)) if is_replicated(control.tx) else ():
+    for name in (ALL_BUCKETS, *stored.list_classified_buckets(control.tx)) if is_replicated(control.tx) else ():
         share(control, name, UNCLASSIFIED, stored.read(control.tx, name) or UNCLASSIFIED, at)
     for (key,) in list(control.tx.rows("SELECT name FROM settings WHERE value = 'on' ORDER BY 1")):
         if scope := scope_of(key):
-            share_framework(control, scope.bucket or ALL_BUCKETS, scope.framework, at, on=True)
+            replicate_framework(control, scope.bucket or ALL_BUCKETS, scope.framework, at, on=True)
 
 
 def share(control: Control, name: str, before: Classification, after: Classification, at: At) -> None:
@@ -87,27 +87,31 @@ def share(control: Control, name: str, before: Classification, after: Classifica
     tx = control.tx
     if not is_replicated(tx) or before == after == UNCLASSIFIED:
         return
-    account = account_of(tx, name)
+    account = read_protection_account(tx, name)
     changes = _diff_notes(tx, name, account.notes, before, after)
-    bucket, whole = _find_bucket_account(tx, name), stored.document(tx, name).decode(DOCUMENT_ENCODING)
+    bucket, whole = _find_bucket_account(tx, name), stored.read_document(tx, name).decode(DOCUMENT_ENCODING)
     if not changes and before == after and (not bucket.identity or bucket.notes.values(_WHOLE) == (whole,)):
         return
-    dot = accounts.upcoming_dot(tx, at)
+    dot = accounts.next_edit_id(tx, at)
     accounts.edit(control, account, changes, at)
     if bucket.identity:
         accounts.edit(control, bucket, {_WHOLE: whole or None, ITEMISED: str(dot)}, at)
 
 
-def share_documents(control: Control, bucket: str, kinds: Iterable[str], at: At) -> None:
+def replicate_documents(control: Control, bucket: str, kinds: Iterable[str], at: At) -> None:
     """Replicates the documents that were set on a bucket because of its protections."""
-    changes = {DOCUMENT + kind: stored.document(control.tx, bucket, kind).decode(DOCUMENT_ENCODING) for kind in kinds}
+    changes = {
+        DOCUMENT + kind: stored.read_document(control.tx, bucket, kind).decode(DOCUMENT_ENCODING) for kind in kinds
+    }
     if changes and (account := _find_bucket_account(control.tx, bucket)).identity:
         accounts.edit(control, account, changes, at)
 
 
-def share_framework(control: Control, name: str, framework: Framework, at: At, *, on: bool) -> None:
+def replicate_framework(control: Control, name: str, framework: Framework, at: At, *, on: bool) -> None:
     if is_replicated(control.tx):
-        accounts.edit(control, account_of(control.tx, name), {_FRAMEWORK + framework: "on" if on else None}, at)
+        accounts.edit(
+            control, read_protection_account(control.tx, name), {_FRAMEWORK + framework: "on" if on else None}, at
+        )
 
 
 def apply_account(control: Control, old: Account, new: Account, at: At) -> None:
@@ -119,11 +123,11 @@ def apply_account(control: Control, old: Account, new: Account, at: At) -> None:
         if is_noted != is_on and (is_noted or was_noted):
             _switch_framework(control, name, framework, at, on=is_noted)
         elif is_noted and not was_noted:  # it was enabled here below version 19, and the other region has not seen that
-            share_framework(control, name, framework, at, on=True)
+            replicate_framework(control, name, framework, at, on=True)
     before = stored.read_cluster_wide(control.tx)
     update_classification(control, name, at)
     if stored.read_cluster_wide(control.tx) != before:
-        for bucket in stored.names(control.tx):
+        for bucket in stored.list_classified_buckets(control.tx):
             update_classification(control, bucket, at, record=False)
 
 
@@ -136,26 +140,28 @@ def update_classification(control: Control, name: str, at: At, *, record: bool =
     if unreadable := [
         document for document in _find_uncovered_documents(tx, name) if stored.try_decode(document) is None
     ]:
-        if stored.document(tx, name) != unreadable[-1]:
+        if stored.read_document(tx, name) != unreadable[-1]:
             stored.write_document(control, name, CLASSIFICATION, unreadable[-1], at)
         return
     before, after = stored.read(tx, name) or UNCLASSIFIED, _compute_classification(tx, name)
     if stored.write(control, name, after, at):
         # The note of the object lock could replace one that has a default retention, and has not arrived yet.
-        share_documents(control, name, [VERSIONING], at)
+        replicate_documents(control, name, [VERSIONING], at)
     # The region that placed a hold for all buckets may not know these labels. They last as long as the hold.
     held_classes = {hold.data_class for hold in after.holds if hold.everywhere and hold not in before.holds}
-    if labels := entries(
+    if labels := split_classification(
         Classification(labels=tuple(label for label in after.labels if label.data_class in held_classes))
     ):
         label_notes = {key: encode_classification(entry).decode() for key, entry in labels.items()}
-        accounts.edit(control, account_of(tx, name), label_notes, at)
-    stored.record_ends(control, name, describe_removed(before, after) if record else (), at, by=ANOTHER_REGION)
+        accounts.edit(control, read_protection_account(tx, name), label_notes, at)
+    stored.record_ended_protections(
+        control, name, describe_removed(before, after) if record else (), at, by=ANOTHER_REGION
+    )
 
 
 def find_unapplied_account(reader: Reader, name: str) -> Account | None:
     """Returns the account if it is not fully applied, because it arrived before control group version 19."""
-    account = account_of(reader, name)
+    account = read_protection_account(reader, name)
     lacks_framework = any(
         account.notes.values(_FRAMEWORK + framework) and not _is_on(reader, name, framework) for framework in Framework
     )
@@ -172,9 +178,9 @@ def _diff_notes(
     protecting no objects.
     """
     cluster = UNCLASSIFIED if name == ALL_BUCKETS else stored.read_cluster_wide(reader)
-    old, new, noted = entries(before), entries(after), {note.name for note in notes.kept}
-    earlier = entries(_merge_readable(_find_uncovered_documents(reader, name)))
-    copies = entries(Classification(holds=cluster.holds))
+    old, new, noted = split_classification(before), split_classification(after), {note.name for note in notes.kept}
+    earlier = split_classification(_merge_readable(_find_uncovered_documents(reader, name)))
+    copies = split_classification(Classification(holds=cluster.holds))
     changes: dict[str, str | None] = dict.fromkeys(sorted((old.keys() - new.keys()) & noted))
     newly_protected = {hold.data_class for hold in after.holds if hold not in before.holds}
     newly_protected |= {
@@ -198,7 +204,7 @@ def _diff_notes(
 
 def _compute_classification(reader: Reader, name: str) -> Classification:
     """Computes the classification of `name` from its accounts and the cluster-wide protections."""
-    notes = account_of(reader, name).notes
+    notes = read_protection_account(reader, name).notes
     noted = (note.value.encode() for note in notes.kept if note.name.startswith((LABEL, RETENTION, HOLD)))
     own = _merge_readable((*noted, *_find_uncovered_documents(reader, name)))
     cluster, classes = stored.read_cluster_wide(reader), own.possible_classes()
@@ -215,7 +221,7 @@ def _compute_classification(reader: Reader, name: str) -> Classification:
 def _find_uncovered_documents(reader: Reader, name: str) -> Iterator[bytes]:
     """Yields the classification documents in the bucket's account that the individual notes may not cover yet."""
     notes = _find_bucket_account(reader, name).notes
-    seen = account_of(reader, name).notes.seen
+    seen = read_protection_account(reader, name).notes.seen
     marks = (note for note in notes.kept if note.name == ITEMISED and note.value.isdecimal())
     itemised = {note.dot for note in marks if covers(seen, Stamp(int(note.value)))}
     for note in notes.kept:
@@ -249,4 +255,4 @@ def _switch_framework(control: Control, name: str, framework: Framework, at: At,
     _ = table.write(control, list(of_cluster.change_settings(control.tx, change)), at, None)
     _ = settings.write_version(control, change, at)
     if not on:
-        stored.record_ends(control, name, [f"enforcement of {framework.label}"], at, by=ANOTHER_REGION)
+        stored.record_ended_protections(control, name, [f"enforcement of {framework.label}"], at, by=ANOTHER_REGION)

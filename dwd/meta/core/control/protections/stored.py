@@ -49,7 +49,7 @@ def read(reader: Reader, name: str) -> Classification | None:
 
     A corrupt classification is left in place, so that requests keep failing closed.
     """
-    from_document, from_record = try_decode(document(reader, name)), try_decode(_read_record(reader, name))
+    from_document, from_record = try_decode(read_document(reader, name)), try_decode(_read_record(reader, name))
     return None if from_document is None or from_record is None else merge_classifications(from_document, from_record)
 
 
@@ -58,14 +58,14 @@ def read_cluster_wide(reader: Reader) -> Classification:
     return try_decode(_read_record(reader, ALL_BUCKETS)) or UNCLASSIFIED
 
 
-def names(reader: Reader) -> list[str]:
+def list_classified_buckets(reader: Reader) -> list[str]:
     """Returns the buckets that have a classification, also the deleted ones."""
     rows = reader.rows("SELECT path FROM records WHERE path > ? AND path < ?", (FOLDER, f"{RECORD_KIND}0"))
     deleted = {path.removeprefix(FOLDER) for (path,) in rows} - {ALL_BUCKETS}
     return sorted(deleted.union(documents.buckets_with_document(reader, CLASSIFICATION)))
 
 
-def document(reader: Reader, bucket: str, kind: str = CLASSIFICATION) -> bytes:
+def read_document(reader: Reader, bucket: str, kind: str = CLASSIFICATION) -> bytes:
     row = reader.row("SELECT document FROM bucket_documents WHERE bucket = ? AND kind = ?", (bucket, kind))
     return b"" if row is None else bytes(row[0])
 
@@ -80,9 +80,9 @@ def write(control: Control, name: str, value: Classification, at: At) -> list[st
     _write_record(control, name, b"" if exists else encode_classification(value), at)
     if not exists:
         return []
-    if merge_classifications(try_decode(document(control.tx, name)) or UNCLASSIFIED) != value:
+    if merge_classifications(try_decode(read_document(control.tx, name)) or UNCLASSIFIED) != value:
         write_document(control, name, CLASSIFICATION, encode_classification(value), at)
-    if not value.has_retention_or_hold or document(control.tx, name, OBJECT_LOCK):
+    if not value.has_retention_or_hold or read_document(control.tx, name, OBJECT_LOCK):
         return []
     for kind in (VERSIONING, OBJECT_LOCK):
         write_document(control, name, kind, ENABLED, at)
@@ -100,7 +100,7 @@ def write_document(control: Control, bucket: str, kind: str, text: bytes, at: At
     control.touched.add(Part.BUCKETS)
 
 
-def record_ends(control: Control, name: str, ends: Iterable[str], at: At, *, by: str = "") -> None:
+def record_ended_protections(control: Control, name: str, ends: Iterable[str], at: At, *, by: str = "") -> None:
     """Writes one event for each protection that has ended."""
     place, about = ("all buckets", ()) if name == ALL_BUCKETS else (f"bucket {name}", (subjects.bucket(name),))
     events = [

@@ -63,7 +63,7 @@ def set_records(control: Control, command: SetRecords, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp)
 
 
-def page(reader: Reader, query: ListRecords) -> RecordsAnswer:
+def list_records(reader: Reader, query: ListRecords) -> RecordsAnswer:
     """Answers ListRecords."""
     records: list[RecordRow] = []
     limit, size = max(1, min(query.limit, PAGE_MAX)), 0

@@ -68,7 +68,7 @@ def identity_of(reader: Reader, bucket: str) -> int:
     return 0 if row is None else int(row[0])
 
 
-def upcoming_dot(reader: Reader, at: At) -> Stamp:
+def next_edit_id(reader: Reader, at: At) -> Stamp:
     """Returns the dot (timestamp and region) of the next edit. It stays the same until `put` is called."""
     ((own, head),) = reader.rows("SELECT own, head FROM account_sums")
     return next_dot(head, at.stamp, own)
@@ -76,12 +76,12 @@ def upcoming_dot(reader: Reader, at: At) -> Stamp:
 
 def edit(control: Control, old: Account, changes: Mapping[str, str | None], at: At) -> None:
     """Applies a local change to an account. A value of None removes the note."""
-    put(control, old, replace(old, notes=edit_notes(old.notes, changes, upcoming_dot(control.tx, at))), at)
+    put(control, old, replace(old, notes=edit_notes(old.notes, changes, next_edit_id(control.tx, at))), at)
 
 
 def put(control: Control, old: Account, new: Account, at: At) -> None:
     """Stores the account as the newest change, and updates the digest of all accounts."""
-    tx, changed = control.tx, upcoming_dot(control.tx, at)
+    tx, changed = control.tx, next_edit_id(control.tx, at)
     names = {note.name for note in new.notes.kept}
     revoked = new.kind is not AccountKind.BUCKET and (DISABLED in names or names <= {QUOTA})
     row = (new.kind, new.name, new.identity, changed, int(revoked), json.dumps(notes_to_json(new.notes)))
@@ -101,7 +101,7 @@ def update_pending_flag(control: Control, account: Account) -> None:
     control.touched.add(Part.ACCOUNTS)
 
 
-def page(reader: Reader, query: ListAccounts) -> AccountsAnswer:
+def list_accounts(reader: Reader, query: ListAccounts) -> AccountsAnswer:
     """Returns a page of changed accounts.
 
     A bucket's protections come before the bucket's own account. The cluster-wide protections come before both.
@@ -114,7 +114,7 @@ def page(reader: Reader, query: ListAccounts) -> AccountsAnswer:
     return AccountsAnswer(accounts=accounts, boxes=boxes, until=Stamp(until or query.after), more=more)
 
 
-def summary(reader: Reader) -> AccountsSummary:
+def summarize_accounts(reader: Reader) -> AccountsSummary:
     """Returns the digest of all accounts, and some of the buckets that this region must still create or delete."""
     if not is_replicated(reader):
         return AccountsSummary(digest=b"", head=Stamp(0), unsettled=())

@@ -44,12 +44,12 @@ def answer(reader: Reader, query: commands.FederationQuery) -> object:
     """Runs a federation query. It works in every version of the control group."""
     match query:
         case commands.GetCharter():
-            return federation_config.charter_row(reader)
+            return federation_config.read_config_row(reader)
         case commands.GetOutlook():
             return commands.OutlookRow(outlook=federation_config.read_region_health(reader))
         case commands.ListAccounts():
-            return accounts.page(reader, query)
+            return accounts.list_accounts(reader, query)
         case commands.SumAccounts():
-            return accounts.summary(reader)
+            return accounts.summarize_accounts(reader)
         case _:
             assert_never(query)

@@ -44,7 +44,7 @@ def vote(control: Control, command: VoteOnCharter) -> None:
         tx.run("UPDATE charter SET accepted = promised, proposal = ?", (command.proposal,))
 
 
-def charter_row(reader: Reader) -> CharterRow:
+def read_config_row(reader: Reader) -> CharterRow:
     """Returns the stored federation config and this region's Paxos votes on the next config."""
     statement = "SELECT own, revision, charter, promised, accepted, proposal FROM charter"
     row = reader.row(statement) if schema.is_supported(reader) else None
@@ -59,7 +59,7 @@ def read_region_health(reader: Reader) -> bytes:
     return b"" if row is None else bytes(row[0])
 
 
-def federation_of(row: CharterRow) -> Federation | None:
+def decode_federation(row: CharterRow) -> Federation | None:
     """Decodes the row, or returns None if the cluster is not part of a federation."""
     if not row.revision:
         return None

@@ -56,7 +56,7 @@ def list_implied_commands(control: Control, command: commands.ControlCommand) ->
     return [commands.DeleteAccessKey(access_key=key) for (key,) in keys]
 
 
-def track(control: Control, command: commands.ControlCommand, at: At) -> None:  # noqa: C901 - a table
+def record_local_change(control: Control, command: commands.ControlCommand, at: At) -> None:  # noqa: C901 - a table
     """Records the effect of a just-applied command in the replicated accounts."""
     if not accounts.is_replicated(control.tx):
         return
@@ -112,7 +112,7 @@ def _record_named_key_change(control: Control, command: commands.ControlCommand,
     if isinstance(command, commands.CreateNamedKey):
         named_keys.reconcile(control, command.name, at, is_new=True)
     elif isinstance(command, commands.SetNamedKeyState):
-        named_keys.share_state(control, command.name, command.standing, at)
+        named_keys.replicate_key_state(control, command.name, command.standing, at)
     elif isinstance(command, commands.RewrapBoxes):  # this is how a key moves to Vault
         for change in command.boxes:
             if change.kind is BoxKind.NAMED_KEY:
@@ -156,7 +156,7 @@ def _record_new_bucket(control: Control, name: str, at: At) -> None:
     for entry in documents.documents(control.tx, name).documents:
         if entry.kind not in REGIONAL_DOCUMENTS:
             changes |= _encode_document(entry.kind, entry.document)
-    control.tx.run("INSERT INTO bucket_identities VALUES (?, ?)", (name, accounts.upcoming_dot(control.tx, at)))
+    control.tx.run("INSERT INTO bucket_identities VALUES (?, ?)", (name, accounts.next_edit_id(control.tx, at)))
     control.touched.add(Part.BUCKETS)
     _edit_account(control, AccountKind.BUCKET, name, changes, at)
 
@@ -181,7 +181,7 @@ def _encode_status(control: Control, kind: Entity, name: str, standing: int) -> 
 
 def _encode_state(control: Control, kind: Entity, name: str, standing: int = Standing.ENABLED) -> Changes:
     """Returns the account entries for the attributes and status of a just-created or just-deleted user or key."""
-    attributes = iam.notes_of(control.tx, kind, name) if iam_table.is_supported(control.tx) else {}
+    attributes = iam.build_field_changes(control.tx, kind, name) if iam_table.is_supported(control.tx) else {}
     return attributes | _encode_status(control, kind, name, standing)
 
 

@@ -60,7 +60,7 @@ def start_replication(control: Control, at: At) -> None:
         reconcile(control, account.name.removeprefix(PREFIX), at)
 
 
-def share_state(control: Control, name: str, standing: Standing, at: At) -> None:
+def replicate_key_state(control: Control, name: str, standing: Standing, at: At) -> None:
     """Records in the account that the key was enabled or disabled in this region."""
     if is_replicated(control.tx):
         account = find_account(control.tx, name)

@@ -7,7 +7,7 @@ from dwd.meta.core.control.settings.commands import ChangeSettings
 from dwd.meta.core.control.settings.table import VERSION
 
 
-def commands_for(change: ChangeSettings, active_version: int) -> tuple[ChangeSettings | SetSetting, ...]:
+def build_setting_commands(change: ChangeSettings, active_version: int) -> tuple[ChangeSettings | SetSetting, ...]:
     """Returns the commands that apply a settings change.
 
     A control group that is too old for ChangeSettings gets one SetSetting for each edit.

@@ -100,7 +100,7 @@ def upgrade(tx: Tx) -> None:
             tx.run(table)
 
 
-def add_tallies(tx: Tx, command: AddTallies, at: At) -> Receipt:
+def add_slo_counts(tx: Tx, command: AddTallies, at: At) -> Receipt:
     """Adds a batch of SLO counts, unless it was added before. Any DwError is raised before the first write."""
     _check(command)
     known = tx.row("SELECT sequence FROM tally_streams WHERE stream = ?", (command.stream,))

@@ -21,7 +21,7 @@ from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At
 
 
-def check_joining(shard: Shard, command: PutObject, member: BundleMember, at: At) -> bool:
+def check_bundled_put(shard: Shard, command: PutObject, member: BundleMember, at: At) -> bool:
     """Validates a put whose data lies in a bundle. Returns whether the object is the bundle's first member.
 
     Raises InvalidArgument or Conflict.
@@ -42,8 +42,8 @@ def check_joining(shard: Shard, command: PutObject, member: BundleMember, at: At
     return True
 
 
-def join(shard: Shard, command: PutObject, member: BundleMember, at: At, *, first: bool) -> BlockId:
-    """Adds an object that passed `check_joining` to its bundle, with one reference. Returns the new member's ID."""
+def add_to_bundle(shard: Shard, command: PutObject, member: BundleMember, at: At, *, first: bool) -> BlockId:
+    """Adds an object that passed `check_bundled_put` to its bundle, with one reference. Returns the new member's ID."""
     (stored,) = command.blocks
     if first:
         _create_bundle(shard, stored, command.bucket, command.bundle_key)
@@ -96,7 +96,9 @@ def _check_claims(shard: Shard, command: MoveMembers, moving: list[members.Membe
     """Rejects a move that changes the owner key by which other shards find a member. Raises Busy or Conflict."""
     bounds.require_trimmed(shard.tx)
     for row in moving:
-        bundle = blocks.find_named(shard.tx, row.bundle) if foreign.is_claimed(shard.tx, row.member.block) else None
+        bundle = (
+            blocks.find_by_original_id(shard.tx, row.bundle) if foreign.is_claimed(shard.tx, row.member.block) else None
+        )
         if bundle is not None and bundle[blocks.KEY] != command.key.encode():
             raise Conflict("meta.member_claimed", "a member that other shards use keeps the key of its bundle")
 

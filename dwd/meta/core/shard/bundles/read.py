@@ -63,7 +63,7 @@ def find_names(reader: Reader, query: FindNames) -> NamesAnswer:
     bounds.require_trimmed(reader)
     names = []
     for block in query.blocks:
-        if row := blocks.find_named(reader, block):
+        if row := blocks.find_by_original_id(reader, block):
             names.append(BlockId(row[blocks.NAME] or block))
         elif schema.is_supported(reader) and members.find(reader, block):
             names.append(block)
@@ -71,7 +71,7 @@ def find_names(reader: Reader, query: FindNames) -> NamesAnswer:
 
 
 def _read_bundle(reader: Reader, block: BlockId) -> BundleRow | None:
-    row = blocks.find_named(reader, block)
+    row = blocks.find_by_original_id(reader, block)
     if row is None:
         return None
     name = BlockId(row[blocks.NAME] or block)
@@ -79,6 +79,6 @@ def _read_bundle(reader: Reader, block: BlockId) -> BundleRow | None:
         OwnedMember(member=entry.member, key=entry.key.decode(), storage_class=entry.storage_class)
         for entry in members.list_members(reader, name)
     )
-    owned = OwnedBlock(stored=blocks.stored_block(row), bucket=row[blocks.BUCKET], key=row[blocks.KEY].decode())
+    owned = OwnedBlock(stored=blocks.decode_stored_block(row), bucket=row[blocks.BUCKET], key=row[blocks.KEY].decode())
     claimed = any(foreign.is_claimed(reader, entry.member.block) for entry in living)
     return BundleRow(name=name, owned=owned, members=living, claimed=claimed) if living else None

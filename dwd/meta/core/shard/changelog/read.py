@@ -21,7 +21,7 @@ from dwd.meta.core.shard.changelog.commands import (
     ScanVersions,
     VersionImage,
 )
-from dwd.meta.core.shard.ranges import successor
+from dwd.meta.core.shard.ranges import prefix_end
 from dwd.meta.core.shard.replication.rows import Content, ContentPart
 from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.tx import INTEGER_MAX, Reader, Row
@@ -66,9 +66,9 @@ def answer(reader: Reader, query: HistoryQuery) -> ImagesAnswer | HoldsAnswer:
             raise Unavailable("meta.version_needed", f"backups need version {schema.VERSION} of a shard")
         case ScanVersions():
             prefix, limit = query.prefix.encode(), read_objects.page_limit(query.limit)
-            first, end = bounds.keys_of(reader, query.bucket)
+            first, end = bounds.read_own_key_range(reader, query.bucket)
             key, version = max((prefix, 0), (first, 0), (query.after_key.encode(), query.after_version))
-            rows = list(reader.rows(_SCAN, (query.bucket, key, min(end, successor(prefix)), version, limit + 1)))
+            rows = list(reader.rows(_SCAN, (query.bucket, key, min(end, prefix_end(prefix)), version, limit + 1)))
             return _build_page(reader, rows, limit)
         case HistoryPage():
             return _read_history(reader, query)
@@ -126,7 +126,7 @@ def _image(reader: Reader, row: Row) -> VersionImage:
         return VersionImage(bucket=bucket, key=key.decode(), version=version, stamp=stamp)
     size, etag, headers, checksum, part_count, sealing, inline_id, blocks, manifest = row[11:]
     inline = None if inline_id is None else reader.row("SELECT data FROM inline_data WHERE id = ?", (inline_id,))
-    parts = read_objects.sized_parts(reader, manifest) if part_count and manifest else ()
+    parts = read_objects.read_part_details(reader, manifest) if part_count and manifest else ()
     content = Content(
         size=size,
         etag=etag,

@@ -4,7 +4,7 @@ An image only points to its version's data. When the version is deleted, the cha
 separate row, which is trimmed after all images that use it. So a put costs one small row, and copies no data.
 
 Invariants:
-* all code that changes a row of `objects`, `versions` or `displaced` calls `touch`;
+* all code that changes a row of `objects`, `versions` or `displaced` calls `mark_changed`;
 * a hold breaks at the end of the command that exceeds its limit, regardless of batching; this never fails a write.
 """
 
@@ -51,7 +51,7 @@ class ChangelogWriter:
         self._number = 0
         self.touched: dict[tuple[str, bytes, int], list[_Hold]] = {}
 
-    def touch(self, bucket: str, key: bytes, version: int) -> None:
+    def mark_changed(self, bucket: str, key: bytes, version: int) -> None:
         """Records that the current command writes, changes or removes a version."""
         if holds := self._find_covering_holds(bucket, key, version):
             self.touched[bucket, key, version] = holds
@@ -59,7 +59,7 @@ class ChangelogWriter:
     def retain_deleted_data(self, bucket: str, key: bytes, version: int, size: int, place: Row, at: At) -> int:
         """Keeps a deleted version's data for the changelog holds that cover its key. Returns the number of such holds.
 
-        Call `touch` for the version first. `place` is (inline ID, blocks, manifest).
+        Call `mark_changed` for the version first. `place` is (inline ID, blocks, manifest).
         """
         holds = self.touched.get((bucket, key, version), ())
         for hold in holds:

@@ -96,7 +96,7 @@ def _read_page(reader: Reader, query: ScanObjects, limit: int) -> ObjectColumns:
     # SQLite works out an aggregate once, however often it is named. The last cells say where the page ends.
     joined = ", ".join(f"CAST(group_concat({cell}, x'ff') AS BLOB)" for cell in (*ends, *cells))
     statement = f"SELECT count(*), {joined} FROM ({_VERSIONS if with_versions else _OBJECTS}) AS page"
-    own_first, own_end = bounds.keys_of(reader, query.bucket)
+    own_first, own_end = bounds.read_own_key_range(reader, query.bucket)
     first, below = (query.first, query.below) if query.first >= own_first else (own_first, 0)
     values = (query.bucket, first, min(query.end, own_end), below, query.secret or None, CONTENT_TYPE_DEFAULT, limit)
     rows, *aggregates = reader.row(statement, values) or (0,)

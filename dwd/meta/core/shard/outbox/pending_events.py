@@ -19,12 +19,12 @@ from dwd.meta.core.shard.strong.rows import Decree, Fate
 _OF_KEY = "FROM outbox_drafts WHERE bucket = ? AND key = ?"
 
 
-def hold_draft(shard: Shard, bucket: str, key: bytes, dot: int, change: ObjectChange) -> None:
+def delay_draft_event(shard: Shard, bucket: str, key: bytes, dot: int, change: ObjectChange) -> None:
     """Holds back the event of a local write that Paxos has not decided yet (a draft)."""
     shard.tx.run("INSERT OR REPLACE INTO outbox_drafts VALUES (?, ?, 0, ?, ?)", (bucket, key, dot, _encode(change)))
 
 
-def hold_replicated(shard: Shard, bucket: str, key: bytes, dot: int) -> None:
+def delay_replicated_event(shard: Shard, bucket: str, key: bytes, dot: int) -> None:
     """Delays the event that replication has just added, if its key has an undecided draft."""
     if shard.outbox.changes and bucket in shard.strong_buckets() and _has_drafts(shard, bucket, key):
         *_, change = shard.outbox.changes.pop()
@@ -37,7 +37,7 @@ def emit_decided_events(shard: Shard, bucket: str, key: bytes, decree: Decree) -
 
     Returns whether it emitted an event for the write that `decree` makes current.
     """
-    if not shard.outbox.watches(bucket):
+    if not shard.outbox.has_rules(bucket):
         return False
     drafts = {
         dot: _decode(text)

@@ -11,7 +11,7 @@ import json
 from typing import NamedTuple
 
 from dwd.base.errors import Corrupt, InvalidArgument, VersionRefused
-from dwd.base.header_format import split_headers
+from dwd.base.header_format import decode_header_parts
 from dwd.base.notifications import Event, RequestOrigin, Rule, cursor_name, decode_rules, has_exact_names
 from dwd.base.versions import CURRENT
 from dwd.meta.core.receipt import Receipt
@@ -47,7 +47,7 @@ class Outbox:
         self._subscriptions: dict[str, _Subscription] = {}
         self._sums: dict[tuple[str, str], list[int]] = {}
 
-    def watches(self, bucket: str) -> bool:
+    def has_rules(self, bucket: str) -> bool:
         """Returns whether the bucket has notification rules."""
         if self._watched is None:
             statement = "SELECT bucket FROM subscriptions WHERE length(rules) > 0"
@@ -153,7 +153,7 @@ def list_header_events(
     Unreadable headers give no events, because a shard accepts any bytes as headers.
     """
     try:
-        old, new = split_headers(before).more, split_headers(after).more
+        old, new = decode_header_parts(before).more, decode_header_parts(after).more
     except (Corrupt, VersionRefused):
         return []
     events = []

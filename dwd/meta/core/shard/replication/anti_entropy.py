@@ -125,7 +125,7 @@ def _build_page(reader: Reader, query: SurveyLeaves | SurveyKey | SurveyFailures
 
 
 def _decode_entry_status(reader: Reader, bucket: str, rules: str, row: Row) -> Sighting:
-    entry, (since, reason, delivery) = entries.entry_of(row[:-3]), row[-3:]
+    entry, (since, reason, delivery) = entries.decode_entry(row[:-3]), row[-3:]
     return Sighting(
         slot=entry.slot,
         dot=entry.register.dot,

@@ -42,7 +42,7 @@ def apply(shard: Shard, command: commands.SharedCommand, at: At) -> Receipt:  # 
         case CloseConflict():
             return conflict_resolution.close_conflict(shard, command, at)
         case commands.StageRemote():
-            return inbound.stage(shard, command, at)
+            return inbound.stage_remote_block(shard, command, at)
         case commands.AdvanceFeed():
             return feed.advance(shard.tx, command, at)
         case commands.SettleDebts():

@@ -79,7 +79,7 @@ def start_replication(shard: Shard, command: ShareBucket, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp)
 
 
-def first_register(shard: Shard, bucket: str, stamp: int) -> Register:
+def initial_register(shard: Shard, bucket: str, stamp: int) -> Register:
     """Returns the initial CRDT state for a version written at `stamp`, before its bucket was replicated."""
     return Register(dot=dot_at(stamp, shard.region_for(bucket)))
 
@@ -91,7 +91,7 @@ def backfill_entries(shard: Shard, command: AdoptVersions, at: At) -> Receipt:
     for key, stamp, is_null, size, etag in rows:
         slot = Slot(key=key.decode(), name=NULL_VERSION if is_null else stamp)
         if shard.bounds().contains(bucket, key) and entries.find(tx, bucket, slot) is None:
-            entries.put(shard, bucket, slot, first_register(shard, bucket, stamp), at, old=None, size=size, etag=etag)
+            entries.put(shard, bucket, slot, initial_register(shard, bucket, stamp), at, old=None, size=size, etag=etag)
     more = len(rows) == STEP_ROWS
     reached = rows[-1][:2] if more else (None, 0)
     tx.run("UPDATE shares SET walk_key = ?, walk_stamp = ? WHERE bucket = ?", (*reached, bucket))
@@ -109,7 +109,7 @@ def delete_replication_state(shard: Shard, command: ForgetBucket, at: At) -> Rec
         tx.rows(
             "SELECT key, stamp FROM displaced WHERE bucket = ? AND key >= ? AND key < ?"
             " ORDER BY key, stamp DESC LIMIT ?",
-            (bucket, *bounds.keys_of(tx, bucket), STEP_ROWS),
+            (bucket, *bounds.read_own_key_range(tx, bucket), STEP_ROWS),
         )
     )
     for key, name in records:

@@ -47,7 +47,7 @@ class ShareBucket:
     own: RegionId
     peers: tuple[RegionId, ...]
     filters: tuple[str, ...] = ()
-    """`Replication.filters` of each peer, in their order."""
+    """`Replication.encode_filters` of each peer, in their order."""
     stale: bool = False
     """Whether this region no longer hosts the bucket.
 

@@ -41,7 +41,7 @@ def record_losing_write(
         # The resolving region also recorded the winner that it replaced, but that may lack edits or never arrive.
         is_put_aside = resolutions.replaces_client_write(there, here) and has_version(shard.tx, REPLACEMENTS_VERSION)
         is_kept = displaces(there, here) or is_put_aside
-        return record(shard, bucket, slot.key, here, there, found, at) if is_kept else 0
+        return add_record(shard, bucket, slot.key, here, there, found, at) if is_kept else 0
     trace = resolutions.build_deletion_trace(here, there) if slot.name == NULL_VERSION else None
     beside = Slot(key=slot.key, name=conflict_version_id(here.dot))
     if trace is not None and entries.find(shard.tx, bucket, beside) is None:
@@ -49,7 +49,7 @@ def record_losing_write(
     return 0
 
 
-def record(shard: Shard, bucket: str, key: str, loser: Register, winner: Register, found: Version, at: At) -> int:
+def add_record(shard: Shard, bucket: str, key: str, loser: Register, winner: Register, found: Version, at: At) -> int:
     """Adds a conflict record's entry. Returns the version ID for its data, or 0 if the record already exists."""
     slot, content = Slot(key=key, name=conflict_version_id(loser.dot)), found.content
     if entries.find(shard.tx, bucket, slot) is not None:
@@ -102,8 +102,8 @@ def undo_resolution(shard: Shard, bucket: str, key: str, versioning: Versioning,
         return
     if version.lock.protects(stamp_ms(at.stamp)):
         return
-    tombstone = resolutions.build_resolution(old.register, entries.upcoming_dot(shard, bucket, at), deleted=True)
-    keep_as = record(shard, bucket, key, old.register, tombstone, version, at)
+    tombstone = resolutions.build_resolution(old.register, entries.next_change_id(shard, bucket, at), deleted=True)
+    keep_as = add_record(shard, bucket, key, old.register, tombstone, version, at)
     slots.replace_version(shard, bucket, slot, None, at, versioning=versioning, keep_as=keep_as)
     entries.put(shard, bucket, slot, tombstone, at, old=old)
 
@@ -111,7 +111,7 @@ def undo_resolution(shard: Shard, bucket: str, key: str, versioning: Versioning,
 def _find_successors(reader: Reader, bucket: str, key: str, register: Register) -> Iterator[SharedEntry]:
     origin, raw = resolutions.origin_of(register), key.encode()
     rows = list(reader.rows(_LATER, (bucket, merkle.leaf_of(raw), raw, conflict_version_id(origin), SUCCESSORS_MAX)))
-    return (entry for entry in map(entries.entry_of, rows) if resolutions.has_seen(entry.register, origin))
+    return (entry for entry in map(entries.decode_entry, rows) if resolutions.has_seen(entry.register, origin))
 
 
 def _is_losing_deletion(entry: SharedEntry) -> bool:

@@ -32,7 +32,7 @@ from dwd.meta.core.shard.state import Shard, check_key_envelope, check_metadata
 from dwd.meta.core.tx import At, Tx, has_version
 
 
-def no_such_conflict(bucket: str) -> NotFound:
+def make_no_conflict_error(bucket: str) -> NotFound:
     """Returns the error for a record that is closed, or has not come to this region yet."""
     hint = f"`dwctl geo conflict list {bucket}` shows the open ones, `dwctl geo conflict log {bucket}` the decided ones"
     return NotFound("geo.no_such_conflict", "no such conflict is open in this region", hint=hint)
@@ -54,14 +54,14 @@ def close_conflict(shard: Shard, command: CloseConflict, at: At) -> Receipt:
     slot = Slot(key=command.key, name=conflict_version_id(command.dot))
     record, version = read_conflicts.find(shard.tx, bucket, slot), slots.find(shard.tx, bucket, slot)
     if record is None or version is None:
-        raise no_such_conflict(bucket)
+        raise make_no_conflict_error(bucket)
     _validate_decision(command, record)
     replacement = _find_earlier_copy(shard.tx, command, version.content)
     if command.keep is not Keep.CURRENT and replacement is None:
-        replacement = Replacement(suffix=command.suffix, dot=entries.upcoming_dot(shard, bucket, at))
+        replacement = Replacement(suffix=command.suffix, dot=entries.next_change_id(shard, bucket, at))
         _write_chosen_object(shard, command, record, version.content, at)
     slots.remove_version(shard, bucket, slot, version, at)
-    closed = build_resolution(record.loser, entries.upcoming_dot(shard, bucket, at), deleted=True)
+    closed = build_resolution(record.loser, entries.next_change_id(shard, bucket, at), deleted=True)
     closed = replace(closed, replacement=replacement)
     entries.put(shard, bucket, slot, closed, at, old=entries.find(shard.tx, bucket, slot))
     _record_decision(shard.tx, command, record, at)
@@ -125,12 +125,12 @@ def _write_chosen_object(
         objects.share(shard, new)
     if _needs_resolution_write(command) and record.current is not None:
         restored = record.loser if command.keep is Keep.LOSER else None
-        ruling = build_resolution(record.current, entries.upcoming_dot(shard, bucket, at), restored=restored)
+        ruling = build_resolution(record.current, entries.next_change_id(shard, bucket, at), restored=restored)
         if command.keep is Keep.MERGED and has_version(shard.tx, KEEP_EDITS_VERSION):
             # The result continues the winner's notes, so that edits of the winner in other regions merge into it.
             notes = record.current.notes
             if notes == UNEDITED:
-                notes = edit_notes(notes, version_notes.values_of(new.headers, UNLOCKED), record.current.dot)
+                notes = edit_notes(notes, version_notes.encode_note_values(new.headers, UNLOCKED), record.current.dot)
             ruling = replace(ruling, notes=notes)
         _write_resolution(shard, command, ruling, new, at)
     else:
@@ -162,7 +162,7 @@ def _write_resolution(shard: Shard, command: CloseConflict, ruling: Register, ne
     old, version = entries.find(shard.tx, bucket, slot), slots.find(shard.tx, bucket, slot)
     keep_as = 0
     if command.keep is Keep.LOSER and old is not None and version is not None and not version.marker:
-        keep_as = conflict_records.record(shard, bucket, slot.key, old.register, ruling, version, at)
+        keep_as = conflict_records.add_record(shard, bucket, slot.key, old.register, ruling, version, at)
     content = Content(size=new.size, etag=new.etag, modified=ruling.client_dot)
     slots.replace_version(shard, bucket, slot, (content, new), at, versioning=command.versioning, keep_as=keep_as)
     entries.put(shard, bucket, slot, ruling, at, old=old, size=new.size, etag=new.etag)

@@ -29,10 +29,10 @@ def find(reader: Reader, bucket: str, slot: Slot) -> SharedEntry | None:
     """Returns the replication entry of one version of a key, or None."""
     key = slot.key.encode()
     row = reader.row(_FIND, (bucket, merkle.leaf_of(key), key, slot.name))
-    return None if row is None else entry_of(row)
+    return None if row is None else decode_entry(row)
 
 
-def entry_of(row: Row) -> SharedEntry:
+def decode_entry(row: Row) -> SharedEntry:
     """Decodes a row of COLUMNS into a replication entry."""
     key, name, dot, deleted, history, size, etag, changed, since, source = row
     return SharedEntry(
@@ -51,7 +51,7 @@ def make_not_replicated_error(bucket: str) -> Unavailable:
     return Unavailable("geo.not_shared", f"bucket {bucket} is not ready for other regions yet", hint="try again soon")
 
 
-def upcoming_dot(shard: Shard, bucket: str, at: At, *, above: int = 0) -> Stamp:
+def next_change_id(shard: Shard, bucket: str, at: At, *, above: int = 0) -> Stamp:
     """Returns the dot (timestamp and region) of the bucket's next change. It stays the same until `put` is called."""
     (head,) = shard.tx.row("SELECT head FROM shares WHERE bucket = ?", (bucket,)) or (0,)
     return next_dot(max(head, above), at.stamp, shard.region_for(bucket))
@@ -72,7 +72,7 @@ def put(
     """Replaces the replication entry `old`, moves it to the end of the bucket's feed, and updates the Merkle tree."""
     tx, key = shard.tx, slot.key.encode()
     leaf = merkle.leaf_of(key)
-    since = changed = upcoming_dot(shard, bucket, at, above=register.newest)
+    since = changed = next_change_id(shard, bucket, at, above=register.newest)
     digest, versions = merkle.digest_of(key, slot.name, register, etag), int(not register.deleted)
     if old is not None:
         digest -= merkle.digest_of(key, slot.name, old.register, old.etag)

@@ -50,7 +50,7 @@ def _replace_with_tombstone(shard: Shard, bucket: str, entry: SharedEntry, lost_
         if version.lock.protects(stamp_ms(at.stamp)):
             return False
         if lost_to and not version.marker and not is_hidden_version(slot.name):
-            keep_as = conflict_records.record(
+            keep_as = conflict_records.add_record(
                 shard, bucket, slot.key, entry.register, Register(dot=lost_to), version, at
             )
     _remove_local_version(shard, bucket, entry, at, keep_as=keep_as, notifies=True)

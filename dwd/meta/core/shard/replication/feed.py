@@ -60,7 +60,7 @@ def update_retry_queue(tx: Tx, command: SettleDebts, at: At) -> Receipt:
 def collect_tombstones(shard: Shard, command: CollectTombstones, at: At) -> Receipt:
     """Applies CollectTombstones. Tombstones of keys with open conflicts are renewed, because resolution needs them."""
     tx, bucket = shard.tx, command.bucket
-    expired = [row for row in stable_tombstones(tx, bucket, STEP_ROWS) if row[0] < command.before]
+    expired = [row for row in list_acked_tombstones(tx, bucket, STEP_ROWS) if row[0] < command.before]
     for changed, leaf, key, name in expired:
         contested = tx.row("SELECT 1 FROM displaced WHERE bucket = ? AND key = ?", (bucket, key))
         if contested and (old := entries.find(tx, bucket, Slot(key=key.decode(), name=name))):
@@ -71,7 +71,7 @@ def collect_tombstones(shard: Shard, command: CollectTombstones, at: At) -> Rece
     return Receipt(index=at.index, stamp=at.stamp, count=len(expired))
 
 
-def stable_tombstones(reader: Reader, bucket: str, limit: int) -> list[Row]:
+def list_acked_tombstones(reader: Reader, bucket: str, limit: int) -> list[Row]:
     """Returns (position, leaf, key, slot) of the oldest tombstones that every region has."""
     statement = f"SELECT changed, leaf, key, slot {_TOMBSTONES} AND changed <= ?2 AND NOT {_IS_OWED}"
     return list(reader.rows(f"{statement} ORDER BY changed LIMIT ?3", (bucket, _slowest(reader, bucket), limit)))

@@ -11,7 +11,7 @@ import json
 from functools import lru_cache
 
 from dwd.base.crdt.merkle import leaf_of
-from dwd.base.header_format import split_headers
+from dwd.base.header_format import decode_header_parts
 from dwd.base.ids import RegionId
 from dwd.base.versions import DISPLACED, NULL_VERSION, is_hidden_version
 from dwd.meta.core.shard.replication import entries, slots
@@ -46,7 +46,7 @@ def is_filtered_out(reader: Reader, bucket: str, filters: str, entry: SharedEntr
         return False
     wanted = [tags for prefix, tags in _decode_filters(filters) if entry.slot.key.startswith(prefix)]
     version = slots.find(reader, bucket, entry.slot) if wanted and all(wanted) else None
-    version_tags = {} if version is None else split_headers(version.content.headers).more.get("tags", {})
+    version_tags = {} if version is None else decode_header_parts(version.content.headers).more.get("tags", {})
     return not any(tags.items() <= version_tags.items() for tags in wanted)
 
 
@@ -62,7 +62,7 @@ def find_neighbor_versions(reader: Reader, query: FindRelatives) -> EntriesAnswe
     rows = [*reader.rows(f"{_VERSIONS} LIMIT 2", (*row_key, 0))]
     for order in ("LIMIT 2", "DESC LIMIT 1"):
         rows += reader.rows(f"{_VERSIONS} {order}", (*row_key, query.rank))
-    return EntriesAnswer(entries=tuple(map(entries.entry_of, dict.fromkeys(rows))))
+    return EntriesAnswer(entries=tuple(map(entries.decode_entry, dict.fromkeys(rows))))
 
 
 @lru_cache(maxsize=_DECODED_MAX)

@@ -30,7 +30,7 @@ def make_content_needed_error() -> Busy:
     return Busy("geo.content_needed", "the bytes of the version are not here yet")
 
 
-def stage(shard: Shard, command: StageRemote, at: At) -> Receipt:
+def stage_remote_block(shard: Shard, command: StageRemote, at: At) -> Receipt:
     key, slot = command.key.encode(), Slot(key=command.key, name=command.slot)
     shard.check_key_writable(command.bucket, key, command.bucket_epoch)
     if not 0 <= command.part < PARTS_MAX:

@@ -24,12 +24,12 @@ Description = tuple[bytes, Lock]
 
 def make_version_time(shard: Shard, bucket: str, at: At) -> At:
     """Returns the time of a new version. In a replicated bucket its stamp is a dot, which includes the region."""
-    return At(index=at.index, stamp=entries.upcoming_dot(shard, bucket, at)) if shard.region_for(bucket) else at
+    return At(index=at.index, stamp=entries.next_change_id(shard, bucket, at)) if shard.region_for(bucket) else at
 
 
 def record_write(shard: Shard, bucket: str, key: bytes, name: int, at: At, *, size: int = 0, etag: str = "") -> None:
     """Records a new version or delete marker. `at` comes from `make_version_time`."""
-    shard.trackers.touch(bucket, key, name)
+    shard.trackers.record_change(bucket, key, name)
     if shard.region_for(bucket):
         slot = Slot(key=key.decode(), name=name)
         old = entries.find(shard.tx, bucket, slot)
@@ -42,11 +42,11 @@ def record_deletion(shard: Shard, bucket: str, key: bytes, name: int, at: At, *,
 
     If the version `expired`, the tombstone ranks just above it, and so loses to a newer write in another region.
     """
-    shard.trackers.touch(bucket, key, name, deleted=True)
+    shard.trackers.record_change(bucket, key, name, deleted=True)
     if shard.region_for(bucket):
         slot = Slot(key=key.decode(), name=name)
         old = entries.find(shard.tx, bucket, slot)
-        dot = entries.upcoming_dot(shard, bucket, at)
+        dot = entries.next_change_id(shard, bucket, at)
         current = None if old is None else old.register
         if current is not None and name == NULL_VERSION and has_version(shard.tx, LOSER_DELETED_VERSION):
             current = mark_for_deletion(current)
@@ -66,12 +66,12 @@ def record_edit(
     repeated: tuple[str, ...] = (),
 ) -> None:
     """Records a change to a version's headers or lock. Fields in `repeated` count as written even if unchanged."""
-    shard.trackers.touch(bucket, key, name)
+    shard.trackers.record_change(bucket, key, name)
     slot = Slot(key=key.decode(), name=name)
     old = entries.find(shard.tx, bucket, slot) if shard.region_for(bucket) else None
     if old is None:
         return  # no other region has the version: AdoptVersions will replicate its current state
-    old_values, new_values = version_notes.values_of(*before), version_notes.values_of(*after)
+    old_values, new_values = version_notes.encode_note_values(*before), version_notes.encode_note_values(*after)
     changes = {
         note: new_values.get(note)
         for note in {*old_values, *new_values}
@@ -84,7 +84,7 @@ def record_edit(
         changes[version_notes.COMPLIANCE] = version_notes.make_compliance_note(notes, stamp_ms(at.stamp))
     if notes == UNEDITED:
         notes = edit_notes(notes, old_values, old.register.dot)
-    notes = edit_notes(notes, changes, entries.upcoming_dot(shard, bucket, at))
+    notes = edit_notes(notes, changes, entries.next_change_id(shard, bucket, at))
     entries.put(shard, bucket, slot, replace(old.register, notes=notes), at, old=old, size=old.size, etag=old.etag)
 
 

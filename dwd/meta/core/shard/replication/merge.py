@@ -36,7 +36,7 @@ def merge_remote(shard: Shard, command: MergeRemote, at: At) -> Receipt:
     old, version = entries.find(shard.tx, bucket, slot), slots.find(shard.tx, bucket, slot)
     local = None if old is None else old.register
     if local is None and version is not None:
-        local = bucket_setup.first_register(shard, bucket, version.stamp)
+        local = bucket_setup.initial_register(shard, bucket, version.stamp)
     merged = merge(local, remote)
     if local is not None and merged.rank == local.rank:
         if merged != local and not local.deleted:
@@ -59,7 +59,7 @@ def merge_remote(shard: Shard, command: MergeRemote, at: At) -> Receipt:
         keep_as = conflict_records.record_losing_write(shard, bucket, slot, local, remote, version, at)
     incoming = None if content is None else (content, inbound.attach_data(shard, command, content, at))
     slots.replace_version(shard, bucket, slot, incoming, at, versioning=command.versioning, keep_as=keep_as)
-    pending_events.hold_replicated(shard, bucket, slot.key.encode(), remote.dot)
+    pending_events.delay_replicated_event(shard, bucket, slot.key.encode(), remote.dot)
     size, etag = (0, "") if content is None else (content.size, content.etag)
     entries.put(shard, bucket, slot, remote, at, old=old, size=size, etag=etag, source=command.source)
     _propagate_edits(shard, command, local, at)
@@ -131,7 +131,13 @@ def _apply_edits(
     if merged.notes != UNEDITED:
         lock = version_notes.lock_of(merged.notes)
         slots.set_metadata(
-            shard, command.bucket, slot, version, version_notes.headers_with(content.headers, merged.notes), lock, at
+            shard,
+            command.bucket,
+            slot,
+            version,
+            version_notes.apply_notes_to_headers(content.headers, merged.notes),
+            lock,
+            at,
         )
     source = command.source if merged == command.register else HERE
     entries.put(shard, command.bucket, slot, merged, at, old=old, size=content.size, etag=content.etag, source=source)

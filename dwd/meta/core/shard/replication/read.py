@@ -86,9 +86,9 @@ def answer(reader: Reader, query: queries.SharedQuery) -> object:  # noqa: C901,
         case queries.FindRelatives():
             return filters.find_neighbor_versions(reader, query)
         case queries.GetKeyState():
-            return key_state(reader, query)
+            return read_key_state(reader, query)
         case queries.GetDelivery():
-            return delivery(reader, query)
+            return read_delivery_status(reader, query)
         case queries.GetParcel():
             entry = _find_entry(reader, query.bucket, query.slot)
             parcel = None if entry is None else _load_entry_data(reader, query.bucket, entry, query.offset)
@@ -108,7 +108,7 @@ def answer(reader: Reader, query: queries.SharedQuery) -> object:  # noqa: C901,
 
 
 def _find_entry(reader: Reader, bucket: str, slot: Slot) -> SharedEntry | None:
-    return (drafts.as_entry if is_draft(slot.name) else entries.find)(reader, bucket, slot)
+    return (drafts.read_as_entry if is_draft(slot.name) else entries.find)(reader, bucket, slot)
 
 
 def _list_replicated_buckets(reader: Reader, query: queries.ListShares) -> queries.SharesAnswer:
@@ -122,7 +122,7 @@ def _list_replicated_buckets(reader: Reader, query: queries.ListShares) -> queri
 
 def _load_bucket_state(reader: Reader, row: Row) -> Share:
     bucket, created, identity, own, head, adopting = row
-    stable = feed.stable_tombstones(reader, bucket, 1)
+    stable = feed.list_acked_tombstones(reader, bucket, 1)
     return Share(
         bucket=bucket,
         created=created,
@@ -152,7 +152,7 @@ def _read_feed_page(reader: Reader, query: queries.FeedPage) -> queries.FeedAnsw
     weight = 0
     rules, sifted = filters.read_feed_filters(reader, query.bucket, query.region)
     rows = reader.rows(_FEED.format(own=bounds.own_rows_sql(reader)), (query.bucket, query.after, STEP_ROWS + 1))
-    page = [entries.entry_of(row) for row in rows]
+    page = [entries.decode_entry(row) for row in rows]
     for count, entry in enumerate(page, start=1):
         if entry.source != query.region or entry.changed <= sifted:
             if filters.is_filtered_out(reader, query.bucket, rules, entry):
@@ -193,7 +193,7 @@ def _load_entry_data(reader: Reader, bucket: str, entry: SharedEntry, offset: in
 
 def content_of(reader: Reader, row: ObjectRow) -> Content:
     """Converts an object row to `Content`, and adds the parts of its manifest."""
-    parts = read_objects.sized_parts(reader, row.manifest) if row.part_count else []
+    parts = read_objects.read_part_details(reader, row.manifest) if row.part_count else []
     return Content(
         size=row.size,
         etag=row.etag,
@@ -252,21 +252,21 @@ def _sum_backlogs(reader: Reader, bucket: str, *, without_parked: bool) -> queri
     )
 
 
-def key_state(reader: Reader, query: GetKeyState) -> KeyStateAnswer:
+def read_key_state(reader: Reader, query: GetKeyState) -> KeyStateAnswer:
     """Returns a page of a key's replication entries, or reports that the bucket's replication is not ready."""
     if not query.identity or (share := reader.row(_READY, (query.bucket, query.identity))) is None:
         return KeyStateAnswer(ready=False)
     key = query.key.encode()
     row_key = (query.bucket, merkle.leaf_of(key), key)
     floor = query.floor or (reader.row(_NEWEST, row_key) or (NULL_VERSION,))[0]
-    page = [entries.entry_of(row) for row in reader.rows(_PAGE, (*row_key, floor, KEY_PAGE_MAX + 1))]
+    page = [entries.decode_entry(row) for row in reader.rows(_PAGE, (*row_key, floor, KEY_PAGE_MAX + 1))]
     below = (Slot(key=query.key, name=name) for name in sorted({NULL_VERSION, query.version}) if name < floor)
     named = [entry for slot in below if (entry := entries.find(reader, query.bucket, slot))]
     next_floor = page.pop().slot.name if len(page) > KEY_PAGE_MAX else 0
     return KeyStateAnswer(ready=True, floor=floor, entries=(*named, *page), next_floor=next_floor, horizon=share[0])
 
 
-def delivery(reader: Reader, query: GetDelivery) -> DeliveryAnswer:
+def read_delivery_status(reader: Reader, query: GetDelivery) -> DeliveryAnswer:
     """Returns which regions have acknowledged a version, have refused it, or filter it out."""
     bucket, slot = query.bucket, query.slot
     entry = entries.find(reader, bucket, slot)

@@ -12,7 +12,7 @@ from dwd.base.ids import RegionId
 from dwd.base.versions import LATEST, NULL_VERSION, conflict_version_id
 from dwd.meta.core.shard import read_objects
 from dwd.meta.core.shard.queries import PAGE_BYTES_MAX, HeadObject
-from dwd.meta.core.shard.ranges import successor
+from dwd.meta.core.shard.ranges import prefix_end
 from dwd.meta.core.shard.replication import conflict_commands as asked
 from dwd.meta.core.shard.replication import conflict_records, entries
 from dwd.meta.core.shard.replication.commands import DROP_COPIES_VERSION
@@ -101,8 +101,8 @@ def _read_own_region(reader: Reader, bucket: str) -> RegionId:
 def _read_page(reader: Reader, query: asked.ConflictsPage) -> asked.ConflictsAnswer:
     prefix, after = query.prefix.encode(), query.after_key.encode()
     limit = max(1, min(query.limit, asked.RECORDS_PAGE_MAX))
-    first, end = bounds.keys_of(reader, query.bucket)
-    keys = (max(prefix, after, first), min(successor(prefix), end), after, conflict_version_id(query.after_dot))
+    first, end = bounds.read_own_key_range(reader, query.bucket)
+    keys = (max(prefix, after, first), min(prefix_end(prefix), end), after, conflict_version_id(query.after_dot))
     records: list[asked.ConflictRecord] = []
     weight = 0
     for key, name in list(reader.rows(_PAGE, (query.bucket, *keys, limit + 1))):

@@ -39,7 +39,7 @@ def insert(shard: Shard, bucket: str, slot: Slot, content: Content, new: objects
         *(content.lock.mode, content.lock.until_unix_ms, int(content.lock.hold)),
     )
     shard.tx.run(f"INSERT INTO {versions.table_of(slot.name)} {_ROW} VALUES ({placeholders(len(row))})", row)
-    shard.history.touch(bucket, slot.key.encode(), slot.name)
+    shard.history.mark_changed(bucket, slot.key.encode(), slot.name)
     if not displaced:
         shard.add_usage(bucket, objects=1, size=new.size)
 
@@ -50,8 +50,8 @@ def remove_version(shard: Shard, bucket: str, slot: Slot, found: versions.Versio
     table = versions.table_of(slot.name)
     source = f"{table} {_ONE}" if found.stored else "objects WHERE bucket = ? AND key = ? AND modified = ?"
     if keep_as:
-        shard.history.touch(bucket, key, found.name)
-        shard.history.touch(bucket, key, keep_as)
+        shard.history.mark_changed(bucket, key, found.name)
+        shard.history.mark_changed(bucket, key, keep_as)
         shard.tx.run(
             f"INSERT INTO displaced {_ROW} SELECT bucket, key, ?, 0, 0, ?, {versions.CONTENT}, 0, 0, 0 FROM {source}",
             (keep_as, at.index, bucket, key, found.stamp),
@@ -68,9 +68,9 @@ def set_metadata(
 ) -> None:
     """Replaces a version's headers and lock. Conflict records have no lock."""
     key = slot.key.encode()
-    shard.trackers.touch(bucket, key, slot.name)
+    shard.trackers.record_change(bucket, key, slot.name)
     if is_hidden_version(slot.name):
-        shard.history.touch(bucket, key, slot.name)
+        shard.history.mark_changed(bucket, key, slot.name)
         shard.tx.run(f"UPDATE displaced SET headers = ? {_ONE}", (headers, bucket, key, found.stamp))
         return
     versions.set_headers(shard, bucket, key, found, headers, at)
@@ -94,7 +94,7 @@ def replace_version(
     With `notifies`, it also emits a bucket notification event.
     """
     key = slot.key.encode()
-    shard.trackers.touch(bucket, key, slot.name, deleted=coming is None)
+    shard.trackers.record_change(bucket, key, slot.name, deleted=coming is None)
     visible = not is_hidden_version(slot.name)
     versioned = visible and versioning is not Versioning.OFF
     if versioned:
@@ -112,7 +112,7 @@ def replace_version(
         objects.remove_row(shard, bucket, key, at)
     if versioned:
         versions.sync_current_row(shard, bucket, key, at)
-    if notifies and visible and (coming or existing) and shard.outbox.watches(bucket):
+    if notifies and visible and (coming or existing) and shard.outbox.has_rules(bucket):
         shard.outbox.add(bucket, key, _describe_change(slot.name if versioned else CURRENT, coming))
 
 

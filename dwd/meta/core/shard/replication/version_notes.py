@@ -15,7 +15,7 @@ import re
 
 from dwd.base.crdt.notes import Notes
 from dwd.base.errors import Corrupt, InvalidArgument, VersionRefused
-from dwd.base.header_format import join_headers, split_headers
+from dwd.base.header_format import decode_header_parts, encode_header_parts
 from dwd.base.versions import Lock, LockMode
 
 TAG, ACCESS, RETENTION, HOLD = "tag:", "access", "retention", "hold"
@@ -25,9 +25,9 @@ OF_LOCKS = (RETENTION, HOLD)
 _RETENTION = re.compile(r"[12] [1-9][0-9]{0,17}")
 
 
-def values_of(headers: bytes, lock: Lock) -> dict[str, str]:
+def encode_note_values(headers: bytes, lock: Lock) -> dict[str, str]:
     """Converts a version's tags, ACL and lock to the name-value pairs (notes) that regions merge."""
-    more = split_headers(headers).more
+    more = decode_header_parts(headers).more
     values = {TAG + name: value for name, value in more.get("tags", {}).items()}
     if ACCESS in more:
         values[ACCESS] = more[ACCESS]
@@ -38,12 +38,12 @@ def values_of(headers: bytes, lock: Lock) -> dict[str, str]:
     return values
 
 
-def headers_with(headers: bytes, notes: Notes) -> bytes:
+def apply_notes_to_headers(headers: bytes, notes: Notes) -> bytes:
     """Returns the headers with their tags and ACL replaced by those in the notes."""
     latest = {note.name: note.value for note in notes.kept}
     tags = {name.removeprefix(TAG): value for name, value in latest.items() if name.startswith(TAG)}
-    parts = split_headers(headers)
-    return join_headers(parts._replace(more={**parts.more, "tags": tags, ACCESS: latest.get(ACCESS)}))
+    parts = decode_header_parts(headers)
+    return encode_header_parts(parts._replace(more={**parts.more, "tags": tags, ACCESS: latest.get(ACCESS)}))
 
 
 def lock_of(notes: Notes) -> Lock:
@@ -73,8 +73,8 @@ def check_lock(lock: Lock) -> None:
 def check(headers: bytes, notes: Notes) -> None:
     """Raises InvalidArgument if another region sent headers or notes that this module cannot parse."""
     try:
-        values = values_of(headers, Lock())
-        join_headers(split_headers(headers))
+        values = encode_note_values(headers, Lock())
+        encode_header_parts(decode_header_parts(headers))
     except (Corrupt, VersionRefused, AttributeError, UnicodeError, RecursionError) as error:
         raise InvalidArgument("geo.malformed", "the headers of a version cannot be read") from error
     texts = all(isinstance(value, str) for value in values.values())

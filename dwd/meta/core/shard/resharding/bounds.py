@@ -2,7 +2,7 @@
 
 A child of a split begins as a copy of its parent, and then deletes (*trims*) the rows that belong to its sibling. Until
 the trim ends, every statement that scans many keys must exclude the sibling's rows. A scan in key order uses the range
-from `keys_of`. Any other scan adds the condition from `own_rows_sql`.
+from `read_own_key_range`. Any other scan adds the condition from `own_rows_sql`.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import LiteralString, NamedTuple
 
 from dwd.base.errors import Busy, WrongShard
-from dwd.meta.core.shard.ranges import LAST, first_after, successor
+from dwd.meta.core.shard.ranges import LAST, page_start_key, prefix_end
 from dwd.meta.core.shard.resharding import schema
 from dwd.meta.core.tx import Reader
 
@@ -36,7 +36,7 @@ class Bounds(NamedTuple):
     def contains(self, bucket: str, key: bytes) -> bool:
         return self.start <= bucket.encode() + b"\0" + key < self.end
 
-    def keys_of(self, bucket: str) -> tuple[bytes, bytes]:
+    def bucket_key_range(self, bucket: str) -> tuple[bytes, bytes]:
         """Returns the range [first, end) of the bucket's keys within the bounds. It may be empty."""
         prefix = bucket.encode() + b"\0"
 
@@ -52,7 +52,7 @@ class Bounds(NamedTuple):
 
     def overlaps_bucket(self, bucket: str) -> bool:
         """Returns whether any key of the bucket lies inside."""
-        first, end = self.keys_of(bucket)
+        first, end = self.bucket_key_range(bucket)
         return first < end
 
 
@@ -75,15 +75,15 @@ def own_rows_sql(reader: Reader) -> LiteralString:
     return "TRUE" if read_trim_bounds(reader) is None else OWN.format(bucket="bucket", key="key")
 
 
-def keys_of(reader: Reader, bucket: str) -> tuple[bytes, bytes]:
+def read_own_key_range(reader: Reader, bucket: str) -> tuple[bytes, bytes]:
     """Returns the key range [first, end) that a scan of the bucket must stay within to see only this shard's rows."""
-    return (read_trim_bounds(reader) or EVERYTHING).keys_of(bucket)
+    return (read_trim_bounds(reader) or EVERYTHING).bucket_key_range(bucket)
 
 
 def scan_range(reader: Reader, bucket: str, prefix: bytes, after: bytes, delimiter: bytes = b"") -> tuple[bytes, bytes]:
     """Returns the range [first, end) of this shard's keys that a listing after `after` must scan."""
-    first, end = keys_of(reader, bucket)
-    return max(first, first_after(after, prefix, delimiter)), min(end, successor(prefix))
+    first, end = read_own_key_range(reader, bucket)
+    return max(first, page_start_key(after, prefix, delimiter)), min(end, prefix_end(prefix))
 
 
 def require_trimmed(reader: Reader) -> None:

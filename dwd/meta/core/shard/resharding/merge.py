@@ -1,4 +1,4 @@
-"""Merges copies of two closed shards. Call `prepare` on both, and then `merge_right_parent` on the left copy.
+"""Merges copies of two closed shards. Call `prepare_parents` on both, and then `merge_right_parent` on the left copy.
 
 Invariant: every replica must get the same result, so new numbers are always assigned in primary key order.
 """
@@ -26,7 +26,7 @@ DISJOINT = (
     *("blocks", "renamed", "block_classes", "gc", "members", "bundles", "claims"),
     *("entries", "debts", "votes", "news"),
 )
-"""Tables in which the parents have no rows in common after `prepare`."""
+"""Tables in which the parents have no rows in common after `prepare_parents`."""
 COMBINED = {
     "spent_bundles": "NOTHING",
     "fences": "UPDATE SET epoch = max(epoch, excluded.epoch)",
@@ -60,7 +60,7 @@ FROM (SELECT * FROM main.answered UNION ALL SELECT * FROM other.answered) GROUP 
 """
 
 
-def prepare(left: Tx, right: Tx, at: At) -> None:
+def prepare_parents(left: Tx, right: Tx, at: At) -> None:
     """Finishes both parents' pending deletions, and removes duplicates from the right parent.
 
     Duplicates are rows that both parents inherited from a common ancestor.
@@ -117,7 +117,7 @@ def merge_right_parent(tx: Tx, bounds: Bounds, cut: bytes, at: At) -> LogIndex:
 
 
 def _finish_deletions(shard: Shard, at: At) -> None:
-    while drain.drain(shard, Drain(limit=drain.DRAIN_LIMIT_MAX), at).more:
+    while drain.process_cleanup_queue(shard, Drain(limit=drain.DRAIN_LIMIT_MAX), at).more:
         continue
 
 
@@ -149,7 +149,7 @@ def _take_back(shard: Shard, bounds: Bounds) -> None:
             continue
         if members.find(tx, name):
             members.change_refs(shard, name, refs)
-        elif row := blocks.find_named(tx, name):
+        elif row := blocks.find_by_original_id(tx, name):
             blocks.change_refs(shard, row, refs)
         elif has_history:
             continue

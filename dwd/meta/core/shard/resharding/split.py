@@ -52,7 +52,7 @@ def become_child(tx: Tx, bounds: Bounds, cut: bytes) -> None:
     )
     bucket = cut.partition(b"\0")[0].decode()
     unversioned = tx.row("SELECT 1 FROM versions WHERE bucket = ?", (bucket,)) is None
-    tx.run(_RECOUNT, (bucket, *bounds.keys_of(bucket), unversioned))
+    tx.run(_RECOUNT, (bucket, *bounds.bucket_key_range(bucket), unversioned))
     tx.run("DELETE FROM buckets WHERE NOT (epoch OR objects OR bytes OR uploads OR packed OR stored)")
 
 

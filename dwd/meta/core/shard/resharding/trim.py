@@ -113,7 +113,7 @@ class _Claims:
     def step(self, shard: Shard, budget: int, at: At) -> tuple[int, bool]:
         if shard.tx.row("SELECT 1 FROM drains WHERE kind = ?", (drain.DrainKind.CLAIM,)) is None:
             return 0, False
-        return drain.drain(shard, Drain(limit=budget), at).count, True
+        return drain.process_cleanup_queue(shard, Drain(limit=budget), at).count, True
 
 
 def trim(shard: Shard, command: TrimShard, at: At) -> Receipt:
@@ -151,7 +151,7 @@ def _trim_content(shard: Shard, row: Row, at: At) -> int:
         shard.tx.run("DELETE FROM inline_data WHERE id = ?", (inline_id,))
     elif manifest is not None:
         drain.queue(shard, drain.DrainKind.CLAIM, manifest)
-    names = extents.names(named or b"")
+    names = extents.decode_block_ids(named or b"")
     for name in names:
         _drop_reference(shard, name, at)
     return len(names)
@@ -197,7 +197,7 @@ def _trim_block(shard: Shard, row: Row, _at: At) -> int:
 
 
 def _trim_entry(shard: Shard, row: Row, _at: At) -> int:
-    entries.subtract_from_leaf(shard.tx, row[0], entries.entry_of(row[4:]))
+    entries.subtract_from_leaf(shard.tx, row[0], entries.decode_entry(row[4:]))
     return 1
 
 

@@ -54,7 +54,7 @@ def apply(shard: Shard, command: PlacingCommand, at: At) -> Receipt:
             return Receipt(index=at.index, stamp=at.stamp, more=shard.trackers.delete_closed_rows())
         case StageSaved():
             _check_can_restore(shard, command.job, command.piece.bucket)
-            return inbound.stage(shard, command.piece, at)
+            return inbound.stage_remote_block(shard, command.piece, at)
         case PlaceVersions():
             _check_can_restore(shard, command.job, command.bucket)
             return _restore_versions(shard, command, at)

@@ -44,7 +44,7 @@ class ChangeTrackers:
         self._known: list[Row] | None = None
         self.placing = 0
 
-    def touch(self, bucket: str, key: bytes, name: int, *, deleted: bool = False) -> None:
+    def record_change(self, bucket: str, key: bytes, name: int, *, deleted: bool = False) -> None:
         """Records that a version was written, edited or deleted."""
         for job, watched, prefix in self._load_trackers():
             wanted = job != self.placing and (deleted or job < DELETIONS_ONLY)

@@ -33,7 +33,7 @@ def apply(shard: Shard, command: commands.StrongCommand, at: At) -> Receipt:
     """Applies a strong-bucket command. Any DwError is raised before the first write."""
     match command:
         case commands.CastVote():
-            return votes.cast(shard.tx, command, at)
+            return votes.cast_vote(shard.tx, command, at)
         case commands.EnactDecree():
             return votes.apply_chosen_value(shard, command, at)
         case commands.DropDraft():
@@ -41,9 +41,9 @@ def apply(shard: Shard, command: commands.StrongCommand, at: At) -> Receipt:
         case commands.ClearNews():
             votes.delete_ballot_notices(shard.tx, command)
         case commands.AdoptVotes():
-            votes.adopt(shard.tx, command, at)
+            votes.merge_votes(shard.tx, command, at)
         case commands.MarkPact():
-            bucket_configs.mark(shard.tx, command, at)
+            bucket_configs.set_flag(shard.tx, command, at)
         case commands.SweepPacts():
             _delete_ended_config(shard, at)
         case _:
@@ -51,7 +51,7 @@ def apply(shard: Shard, command: commands.StrongCommand, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp)
 
 
-def admit(shard: Shard, command: ShardCommand) -> ShardCommand:
+def check_strong_write(shard: Shard, command: ShardCommand) -> ShardCommand:
     """Checks that a command does not bypass Paxos for a strong bucket.
 
     Returns the command, with its quota reduced by the undecided writes (drafts). Raises if it would change a strong
@@ -85,7 +85,7 @@ def _delete_ended_config(shard: Shard, at: At) -> None:
     left = (
         []
         if bucket_configs.config_epoch_of(shard, bucket)
-        else list(tx.rows(statement, (bucket, *bounds.keys_of(tx, bucket), STEP_ROWS)))
+        else list(tx.rows(statement, (bucket, *bounds.read_own_key_range(tx, bucket), STEP_ROWS)))
     )
     for key, name in left:
         drafts.drop(shard, bucket, key.decode(), draft_stamp(name), at)

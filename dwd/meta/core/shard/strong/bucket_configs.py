@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dwd.base.crdt.clock import REGION_ID_MAX
 from dwd.base.errors import InvalidArgument
-from dwd.base.sql_text import identifier
+from dwd.base.sql_text import quote_identifier
 from dwd.base.strong_buckets import Pact, PactState, strong_changing_error
 from dwd.meta.core.shard.replication.commands import SetWriteGate
 from dwd.meta.core.shard.state import Shard
@@ -45,13 +45,13 @@ def config_epoch_of(shard: Shard, bucket: str) -> int:
     return 0 if row is None else int(row[0])
 
 
-def mark(tx: Tx, command: MarkPact, at: At) -> None:
+def set_flag(tx: Tx, command: MarkPact, at: At) -> None:
     require(tx, command.bucket, command.era)
-    column = identifier(command.mark.name.lower())
+    column = quote_identifier(command.mark.name.lower())
     tx.run(f"UPDATE pacts SET {column} = ? WHERE era = ?", (at.index, command.era))
 
 
-def marks(reader: Reader, era: int) -> PactMarks:
+def read_flags(reader: Reader, era: int) -> PactMarks:
     """Returns the log indexes at which each coordination flag (`PactMark`) of a config was last set."""
     (row,) = reader.rows("SELECT doubted, vouched, recount, founded FROM pacts WHERE era = ?", (era,))
     return PactMarks(doubted=row[0], vouched=row[1], recount=row[2], founded=row[3])

@@ -13,7 +13,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.ids import Stamp
 from dwd.base.notifications import Event
 from dwd.base.strong_buckets import strong_changing_error
-from dwd.base.versions import CURRENT, NULL_VERSION, Versioning, draft_name, draft_stamp
+from dwd.base.versions import CURRENT, NULL_VERSION, Versioning, draft_stamp, draft_version_id
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import objects
 from dwd.meta.core.shard.outbox import pending_events
@@ -34,18 +34,18 @@ _NOTHING = objects.NewObject(size=0, etag="", headers=b"", checksum="", part_cou
 
 def write(shard: Shard, bucket: str, key: str, new: objects.NewObject | None, at: At) -> int:
     """Stores a local write as a draft, and returns its version ID. If `new` is None, the write is a deletion."""
-    dot = entries.upcoming_dot(shard, bucket, at)
+    dot = entries.next_change_id(shard, bucket, at)
     shard.tx.run("UPDATE shares SET head = ? WHERE bucket = ?", (dot, bucket))
-    slot, draft = Slot(key=key, name=draft_name(dot)), new or _NOTHING
+    slot, draft = Slot(key=key, name=draft_version_id(dot)), new or _NOTHING
     content = Content(size=draft.size, etag=draft.etag, modified=dot, marker=new is None)
     slots.insert(shard, bucket, slot, content, draft, at)
-    if shard.outbox.watches(bucket):
+    if shard.outbox.has_rules(bucket):
         change = (
             make_creation_change(CURRENT, new.size, new.etag, new.part_count)
             if new
             else ObjectChange(Event.DELETED, CURRENT)
         )
-        pending_events.hold_draft(shard, bucket, key.encode(), dot, change._replace(origin=at.origin))
+        pending_events.delay_draft_event(shard, bucket, key.encode(), dot, change._replace(origin=at.origin))
     return slot.name
 
 
@@ -84,7 +84,7 @@ def receive(shard: Shard, command: MergeRemote, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp)
 
 
-def as_entry(reader: Reader, bucket: str, slot: Slot) -> SharedEntry | None:
+def read_as_entry(reader: Reader, bucket: str, slot: Slot) -> SharedEntry | None:
     """Returns what the replicator needs to send the draft like a version."""
     draft, dot = slots.find(reader, bucket, slot), draft_stamp(slot.name)
     if draft is None:
@@ -104,7 +104,7 @@ def publish_value(shard: Shard, bucket: str, key: str, decree: Decree, at: At, *
         return True
     new, coming = _NOTHING, None
     if decree.etag is not None:
-        draft = slots.find(shard.tx, bucket, Slot(key=key, name=draft_name(decree.draft)))
+        draft = slots.find(shard.tx, bucket, Slot(key=key, name=draft_version_id(decree.draft)))
         if draft is None or draft.marker:
             return False
         new = _copy_object(shard, draft.content)
@@ -122,13 +122,13 @@ def drop_decided(shard: Shard, bucket: str, key: str, decree: Decree, at: At) ->
     """Discards the drafts that a chosen Paxos value has decided. Call `publish_value` first."""
     statement = "SELECT stamp FROM drafts WHERE bucket = ? AND key = ? ORDER BY stamp LIMIT ?"
     for (name,) in list(shard.tx.rows(statement, (bucket, key.encode(), STEP_ROWS))):
-        if decree.is_done_with(draft_stamp(name)):
+        if decree.is_decided_or_expired(draft_stamp(name)):
             drop(shard, bucket, key, draft_stamp(name), at)
 
 
 def drop(shard: Shard, bucket: str, key: str, draft: Stamp, at: At) -> None:
     """Discards a draft, if it exists here."""
-    slot = Slot(key=key, name=draft_name(draft))
+    slot = Slot(key=key, name=draft_version_id(draft))
     if draft > 0 and (version := slots.find(shard.tx, bucket, slot)):
         slots.remove_version(shard, bucket, slot, version, at)
         pending_events.discard_draft_event(shard, bucket, key.encode(), draft)

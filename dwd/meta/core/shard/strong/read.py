@@ -6,7 +6,7 @@ from typing import assert_never
 
 from dwd.base.crdt.clock import vector_of
 from dwd.base.errors import Unavailable
-from dwd.base.versions import NULL_VERSION, draft_name, draft_stamp
+from dwd.base.versions import NULL_VERSION, draft_stamp, draft_version_id
 from dwd.meta.core.shard import objects
 from dwd.meta.core.shard.replication import entries, schema, slots
 from dwd.meta.core.shard.replication.rows import Slot
@@ -57,7 +57,7 @@ def _answer_for_bucket(reader: Reader, query: commands.PactQuery) -> object:  # 
         case commands.CountUnusedVotes():
             return _count_unused_votes(reader, query)
         case commands.GetPactMarks():
-            return bucket_configs.marks(reader, query.era)
+            return bucket_configs.read_flags(reader, query.era)
         case _:
             assert_never(query)
 
@@ -80,7 +80,7 @@ def _read_proposer_state(reader: Reader, query: commands.GetFooting) -> commands
     if entry := entries.find(reader, bucket, Slot(key=key, name=NULL_VERSION)):
         seen = vector_of((*entry.register.vector, *entry.register.notes.seen))
         shown = Decree(dot=entry.register.dot, vector=seen, etag=None if present is None else present.etag)
-    draft = slots.find(reader, bucket, Slot(key=key, name=draft_name(query.draft)))
+    draft = slots.find(reader, bucket, Slot(key=key, name=draft_version_id(query.draft)))
     return commands.Footing(
         shown=shown,
         changed=0 if present is None else present.changed,
@@ -97,7 +97,7 @@ def _find_cleanup_work(reader: Reader, query: commands.GetPactChores) -> command
         for bucket, ended in known
         if not ended
         for key, name in reader.rows(
-            _OLD, (bucket, *bounds.keys_of(reader, bucket), draft_name(query.before), OLD_DRAFTS_MAX)
+            _OLD, (bucket, *bounds.read_own_key_range(reader, bucket), draft_version_id(query.before), OLD_DRAFTS_MAX)
         )
     )
     return commands.PactChores(drafts=drafts, sweep=any(ended for _, ended in known))

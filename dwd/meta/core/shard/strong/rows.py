@@ -55,7 +55,7 @@ class Decree:
         """Returns the draft's outcome, or None if it is undecided or no longer recorded."""
         return next((verdict.fate for verdict in self.verdicts if verdict.draft == draft), None)
 
-    def is_done_with(self, draft: int) -> bool:
+    def is_decided_or_expired(self, draft: int) -> bool:
         """Returns whether the draft is decided, or too old to be decided."""
         return draft <= self.floor or self.outcome_of(draft) is not None
 

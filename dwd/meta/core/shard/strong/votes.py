@@ -42,7 +42,7 @@ def compute_next_vote(vote: KeyVote, ballot: int, decree: Decree | None) -> KeyV
     return replace(vote, promised=ballot, accepted=ballot, decree=decree) if ballot >= vote.promised else None
 
 
-def cast(tx: Tx, command: CastVote, at: At) -> Receipt:
+def cast_vote(tx: Tx, command: CastVote, at: At) -> Receipt:
     """Handles a Paxos prepare or accept for one key."""
     pact = bucket_configs.require(tx, command.bucket, command.era)
     if command.draft and pact.state is PactState.CLOSING:
@@ -78,7 +78,7 @@ def apply_chosen_value(shard: Shard, command: EnactDecree, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp, existed=vote.shown >= ballot)
 
 
-def adopt(tx: Tx, command: AdoptVotes, at: At) -> None:
+def merge_votes(tx: Tx, command: AdoptVotes, at: At) -> None:
     """Merges another acceptor's votes into the local ones.
 
     Each ballot that this region has not applied gets a notice in the table `news`. The other acceptors may already have

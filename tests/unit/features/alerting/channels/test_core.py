@@ -12,7 +12,7 @@ import pytest
 from dwd.base.errors import InvalidArgument
 from dwd.features.alerting.channels.core.channel import Channel, Kind, Mail, OpsGenieOptions, Secrets
 from dwd.features.alerting.channels.core.checks import parse_severities, validate_channel
-from dwd.features.alerting.channels.core.exchange import WAIT_SECONDS_MAX, Answer, Request, outcome_of
+from dwd.features.alerting.channels.core.exchange import WAIT_SECONDS_MAX, Answer, Request, classify_response
 from dwd.features.alerting.channels.core.message_text import fit_text
 from dwd.features.alerting.channels.core.notification import Refused, Retry
 from dwd.features.alerting.channels.sender import egress_policy_of
@@ -150,12 +150,12 @@ def test_cut_splits_neither_a_character_nor_an_escape() -> None:
     ids=range(8),
 )
 def test_wait_that_the_vendor_asks_for_is_kept_within_bounds(header: str, body: bytes, seconds: float) -> None:
-    outcome = outcome_of(REQUEST, Answer(status=429, retry_after=header, body=body), URL, EPOCH_MS)
+    outcome = classify_response(REQUEST, Answer(status=429, retry_after=header, body=body), URL, EPOCH_MS)
     assert outcome == Retry(reason="the server returned 429", after_seconds=seconds)
 
 
 def test_refusal_quotes_the_vendor_without_secrets_or_control_characters() -> None:
     answer = Answer(status=404, body=b"no\n\x1b[31m token SECRET")
-    outcome = outcome_of(REQUEST, answer, URL, EPOCH_MS)
+    outcome = classify_response(REQUEST, answer, URL, EPOCH_MS)
     assert isinstance(outcome, Refused)
     assert outcome.reason == "the server returned 404: no \\x1b[31m token [redacted]"

@@ -266,7 +266,7 @@ async def test_leader_that_is_cut_off_sends_nothing(cluster: AlertCluster) -> No
 @story
 async def test_dead_letters_alert_only_above_the_threshold_when_it_is_tuned(cluster: AlertCluster) -> None:
     change = RuleOverride(rule=outbox.FAILED_RULE, threshold=1)
-    await cluster.change(lambda draft: overrides.tune(draft, TEST_RULES[change.rule], change, reset=False))
+    await cluster.change(lambda draft: overrides.set_rule_override(draft, TEST_RULES[change.rule], change, reset=False))
     cluster.receivers["pager"].outcome = refusing
     for node, alerts in (("n8", 1), ("n9", 3)):
         cluster.hold(NODE, node=node)

@@ -49,7 +49,7 @@ async def test_alert_goes_through_all_states_and_into_the_history(cluster: Alert
 @story
 async def test_pending_alert_shows_fresh_figures(cluster: AlertCluster) -> None:
     await cluster.change(
-        lambda draft: overrides.tune(draft, DISK, RuleOverride(rule="Disk", for_seconds=600), reset=False)
+        lambda draft: overrides.set_rule_override(draft, DISK, RuleOverride(rule="Disk", for_seconds=600), reset=False)
     )
     cluster.hold(DISK, disk="1")
     await sleep(5)
@@ -143,7 +143,9 @@ async def test_alert_fires_anew_when_it_is_resolved_by_hand_and_its_cause_remain
 @story
 async def test_rule_is_tuned_disabled_and_reset(cluster: AlertCluster) -> None:
     async def tune(change: RuleOverride, *, reset: bool = False) -> None:
-        await cluster.change(lambda draft: overrides.tune(draft, TEST_RULES[change.rule], change, reset=reset))
+        await cluster.change(
+            lambda draft: overrides.set_rule_override(draft, TEST_RULES[change.rule], change, reset=reset)
+        )
 
     await tune(RuleOverride(rule="Disk", for_seconds=0, threshold=7))
     await tune(RuleOverride(rule="Disk", severity=Severity.INFO))
@@ -186,7 +188,7 @@ async def test_why_says_what_each_alert_waits_for(cluster: AlertCluster) -> None
 @story
 async def test_what_a_deposed_leader_saw_moves_no_alert(cluster: AlertCluster) -> None:
     await cluster.change(
-        lambda draft: overrides.tune(draft, DISK, RuleOverride(rule="Disk", for_seconds=0), reset=False)
+        lambda draft: overrides.set_rule_override(draft, DISK, RuleOverride(rule="Disk", for_seconds=0), reset=False)
     )
     old, new = cluster.nodes[:2]
 

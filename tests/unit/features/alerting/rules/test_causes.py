@@ -39,7 +39,7 @@ from dwd.features.intrusion.core.lockouts import Subject
 from dwd.features.intrusion.detection_log import DetectionLog
 from dwd.features.sql.core import findings as sql_findings
 from dwd.features.upgrade.core.values import UPGRADES, Phase, Upgrade, UpgradeSpec
-from dwd.features.upgrade.progress import signals
+from dwd.features.upgrade.progress import collect_upgrade_gauges
 from dwd.features.vulnerabilities.local_scan import LocalScan
 from dwd.meta.core.control.commands import AddOperator, RevokeOperator, UpdateNode
 from dwd.meta.core.control.rows import Role
@@ -109,7 +109,7 @@ async def test_an_upgrade_alerts_when_it_is_left_halfway_or_unfinalised(alerts: 
             )
             await Records(UPGRADES, Upgrade, meta=meta, clock=CLOCK).put(zero_padded_name(1), upgrade)
 
-        alerts.report(lambda: signals(FakeContext(meta=meta, clock=CLOCK)))
+        alerts.report(lambda: collect_upgrade_gauges(FakeContext(meta=meta, clock=CLOCK)))
         await enter(Phase.STOPPED)
         await alerts.fires("UpgradeStopped")
         await enter(Phase.UPGRADED, days_ago=6)

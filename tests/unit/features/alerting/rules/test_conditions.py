@@ -65,16 +65,16 @@ async def test_alert_is_about_the_member_when_the_leader_reports_it_down(watched
     watched.kill("n2")
     found = await watched.judge("NodeDown")
     assert [one.labels for one in found.instances] == [N2]
-    assert found.verdict((("node", "n3"),)) is CLEAR
+    assert found.state_for((("node", "n3"),)) is CLEAR
     watched.history.set("dwd.cluster.member.maintenance", 1, member="n2")
-    assert (await watched.judge("NodeDown")).verdict(N2) is CLEAR
+    assert (await watched.judge("NodeDown")).state_for(N2) is CLEAR
 
 
 async def test_composite_is_unknown_when_its_second_part_is(watched: Watched) -> None:
     watched.kill("n2")
     watched.history.drop("dwd.cluster.member.maintenance")
     found = await watched.judge("NodeDown")
-    assert (found.verdict(N2), found.missing_data_reason) == (
+    assert (found.state_for(N2), found.missing_data_reason) == (
         UNKNOWN,
         "the control group leader has not reported all metrics yet",
     )
@@ -82,50 +82,50 @@ async def test_composite_is_unknown_when_its_second_part_is(watched: Watched) ->
 
 async def test_nothing_of_a_node_is_clear_when_it_does_not_answer(watched: Watched) -> None:
     watched.history.set("dwd.devices.state", 1, on="n2", device="d1", state="failed")
-    assert (await watched.judge("DeviceFailed")).verdict(DEVICE) is HOLDS
+    assert (await watched.judge("DeviceFailed")).state_for(DEVICE) is HOLDS
     watched.kill("n2")
     found = await watched.judge("DeviceFailed")
-    assert (found.verdict(DEVICE), found.missing_data_reason) == (UNKNOWN, "no response from n2")
-    assert found.verdict((("device", "gone"), ("node", "n3"))) is CLEAR
+    assert (found.state_for(DEVICE), found.missing_data_reason) == (UNKNOWN, "no response from n2")
+    assert found.state_for((("device", "gone"), ("node", "n3"))) is CLEAR
 
 
 async def test_series_that_ended_is_clear_only_when_its_daemon_has_run_a_while(watched: Watched) -> None:
     watched.history.set("dwd.process.uptime", SETTLE_SECONDS - 1, on="n2")
-    assert (await watched.judge("DeviceFailed")).verdict(DEVICE) is UNKNOWN
+    assert (await watched.judge("DeviceFailed")).state_for(DEVICE) is UNKNOWN
     watched.history.set("dwd.process.uptime", SETTLE_SECONDS, on="n2")
-    assert (await watched.judge("DeviceFailed")).verdict(DEVICE) is CLEAR
+    assert (await watched.judge("DeviceFailed")).state_for(DEVICE) is CLEAR
 
 
 async def test_nothing_is_clear_when_a_node_answers_but_has_ceased_to_report_its_state(watched: Watched) -> None:
     await watched.wait(SETTLE_SECONDS)
     watched.history.drop("dwd.raft.leaderless", on="n2")
-    assert (await watched.judge("DeviceFailed")).verdict(DEVICE) is UNKNOWN
-    assert (await watched.judge("MetricsMissing")).verdict(N2) is HOLDS
+    assert (await watched.judge("DeviceFailed")).state_for(DEVICE) is UNKNOWN
+    assert (await watched.judge("MetricsMissing")).state_for(N2) is HOLDS
     watched.history.drop("dwd.cluster.member.down")
-    assert (await watched.judge("NodeDown")).verdict(N2) is UNKNOWN
+    assert (await watched.judge("NodeDown")).state_for(N2) is UNKNOWN
 
 
 async def test_leaders_gauges_are_doubted_again_when_it_has_not_led_meanwhile(watched: Watched) -> None:
     policy = (("policy", "nightly"),)
-    assert (await watched.judge("BackupLate")).verdict(policy) is UNKNOWN
+    assert (await watched.judge("BackupLate")).state_for(policy) is UNKNOWN
     await watched.wait(SETTLE_SECONDS)
-    assert (await watched.judge("BackupLate")).verdict(policy) is CLEAR
+    assert (await watched.judge("BackupLate")).state_for(policy) is CLEAR
     watched.clock.advance(PAUSE_SECONDS + 1)
-    assert (await watched.judge("BackupLate")).verdict(policy) is UNKNOWN
+    assert (await watched.judge("BackupLate")).state_for(policy) is UNKNOWN
 
 
 async def test_total_clears_nothing_when_it_lacks_a_node_that_works(watched: Watched) -> None:
     watched.history.set("dwd.conflicts.open", 0)
     watched.history.unreachable.add("n2")
-    assert (await watched.judge("ConflictsWaiting")).verdict(()) is UNKNOWN
+    assert (await watched.judge("ConflictsWaiting")).state_for(()) is UNKNOWN
     watched.kill("n2")
-    assert (await watched.judge("ConflictsWaiting")).verdict(()) is CLEAR
+    assert (await watched.judge("ConflictsWaiting")).state_for(()) is CLEAR
 
 
 async def test_blocks_are_not_clear_while_some_shard_is_not_counted(watched: Watched) -> None:
     watched.history.set("dwd.blocks.short", 0, state="degraded")
     watched.history.set("dwd.blocks.uncounted", 1, on="n3")
-    assert (await watched.judge("BlocksDegraded")).verdict(()) is UNKNOWN
+    assert (await watched.judge("BlocksDegraded")).state_for(()) is UNKNOWN
     watched.history.set("dwd.blocks.short", 1_200, state="degraded")
     (instance,) = (await watched.judge("BlocksDegraded")).instances
     assert instance.explanation == "Degraded blocks: 1,200."
@@ -135,7 +135,7 @@ async def test_absence_holds_when_a_node_is_up_and_gives_no_numbers(watched: Wat
     watched.history.unreachable.add("n2")
     assert list((await watched.judge("MetricsMissing")).findings.holding) == [N2]
     watched.kill("n2")
-    assert (await watched.judge("MetricsMissing")).verdict(N2) is CLEAR
+    assert (await watched.judge("MetricsMissing")).state_for(N2) is CLEAR
 
 
 @pytest.mark.parametrize(("good", "bad", "verdict"), [(0, 19, CLEAR), (95, 5, CLEAR), (94, 6, HOLDS), (50, 0, CLEAR)])
@@ -145,7 +145,7 @@ async def test_ratio_holds_only_beyond_its_bound_and_of_enough_requests(
     watched.history.add("dwd.gateway.requests", good, on="n2", status="404")
     if bad:
         watched.history.add("dwd.gateway.requests", bad, on="n2", status="503")
-    assert (await watched.judge("RequestsFailing")).verdict(N2) is verdict
+    assert (await watched.judge("RequestsFailing")).state_for(N2) is verdict
 
 
 async def test_rate_is_explained_with_its_window_and_its_tuned_limit(watched: Watched) -> None:
@@ -176,7 +176,7 @@ async def test_forecast_does_not_hold_when_it_is_young_or_the_end_is_far(
     watched: Watched, hours: int, gib_a_day: int, verdict: ConditionState
 ) -> None:
     fill(watched, hours=hours, left_gib=500, gib_a_day=gib_a_day)
-    assert (await watched.judge("DeviceFullSoon")).verdict(DEVICE) is verdict
+    assert (await watched.judge("DeviceFullSoon")).state_for(DEVICE) is verdict
 
 
 def days(count: int) -> list[float | None]:
@@ -214,7 +214,7 @@ async def test_anomaly_says_what_was_expected_what_was_seen_and_how_unusual_it_i
         "The difference is 10.0 times the typical deviation of 672 samples; the limit is 6."
     )
     watched.kill("n3")
-    assert (await watched.judge("TrafficUnusual")).verdict(()) is UNKNOWN
+    assert (await watched.judge("TrafficUnusual")).state_for(()) is UNKNOWN
 
 
 async def test_slow_conditions_are_judged_seldom_and_the_others_share_a_call(watched: Watched) -> None:
@@ -230,7 +230,7 @@ async def test_other_rules_are_judged_when_one_has_a_bug(watched: Watched) -> No
     watched.kill("n2")
     broken = replace(RULE["NodeDown"], name="Broken", condition=Threshold(MEMBER_DOWN, says="{typo}"))
     judged = await watched.evaluator.evaluate([broken, RULE["NodeDown"]])
-    assert [one.verdict(N2) for one in judged] == [UNKNOWN, HOLDS]
+    assert [one.state_for(N2) for one in judged] == [UNKNOWN, HOLDS]
     assert "KeyError" in judged[0].missing_data_reason
 
 
@@ -249,4 +249,4 @@ async def test_rules_are_not_judged_when_the_history_refuses_their_queries(refus
     history = Refusing(clock)
     history.refused = refused
     judged = await Evaluator(history, clock).evaluate(all_rules())
-    assert [one.verdict(N2) for one in judged if one.missing_data_reason == "it is too large"] == [UNKNOWN] * unknown
+    assert [one.state_for(N2) for one in judged if one.missing_data_reason == "it is too large"] == [UNKNOWN] * unknown

@@ -40,7 +40,7 @@ def faults(rule: Rule) -> Iterator[str]:
         if not {*one.equal} <= {*rule.condition.labels} & {*RULE[one.rule].condition.labels}:
             yield f"it does not share {one.equal} with {one.rule}"
     page, _, section = rule.runbook.partition("#")
-    if not (ROOT / page).is_file() or (section and section not in manual.sections(page.removeprefix("docs/"))):
+    if not (ROOT / page).is_file() or (section and section not in manual.read_sections(page.removeprefix("docs/"))):
         yield f"there is no {rule.runbook}"
 
 

@@ -14,7 +14,7 @@ from dwd.base.units import GIB, MIB
 from dwd.features.audit.recording import metrics
 from dwd.features.audit.recording.core.space import Limit, Shortage, Usage, check_usage, limit_of
 from dwd.features.audit.recording.hook.request_auditor import WHILE_FULL_MAX, RequestAuditor
-from dwd.features.audit.recording.quota import Quota, shortages
+from dwd.features.audit.recording.quota import Quota, read_space_shortages
 from dwd.features.audit.retention.settings import QUOTA
 from dwd.features.audit.wiring import install_audit_hook
 from dwd.meta.core.control.commands import SetSetting
@@ -118,7 +118,7 @@ async def test_every_node_heeds_a_full_voter_until_it_is_trimmed(alerts: Bench, 
         async def heard(*, short: bool) -> Limit:
             await settled(nodes)
             await voter.work()
-            await until(lambda: bool(shortages(nodes[1].node.client, CLOCK)) == short)
+            await until(lambda: bool(read_space_shortages(nodes[1].node.client, CLOCK)) == short)
             await other.work()
             return other.limit()
 

@@ -79,6 +79,6 @@ async def test_restarted_trail_begins_with_the_note_and_is_anchored_from_root_1(
         assert root is not None
         assert (root.number, root.is_signed_by(key), restart.count()) == (1, True, 1)
         assert [record.act for record in await node.reader.read(1, 9)] == [note, act(5)]
-        assert [kept.value for kept in anchors.known()] == [replace(row, anchored=0, restarts=1)]
+        assert [kept.value for kept in anchors.list_cached_anchors()] == [replace(row, anchored=0, restarts=1)]
         with pytest.raises(Conflict):
             await restart.request_restart(founded, node.node.id, note)

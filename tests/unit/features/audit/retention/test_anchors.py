@@ -137,7 +137,7 @@ async def test_time_stamp_is_checked_kept_and_valid_for_openssl(kept: Kept, tmp_
         await kept.anchors.add("tsa", row := stamping(authority))
         ((_, digest),) = await own(kept, 1)
         assert await held(kept) == [(1, digest)]
-        (entry,) = [entry async for entry in kept.archive.entries()]
+        (entry,) = [entry async for entry in kept.archive.iter_objects()]
         (authority.directory / "kept").write_bytes(await kept.archive.read(entry))
         assert b"OK" in authority.openssl(f"ts -verify -digest {digest.hex()} -in kept -CAfile root.pem")
         stranger = Authority(tmp_path / "stranger").certificate.read_bytes()
@@ -211,8 +211,11 @@ async def test_anchor_alarms_while_it_lacks_a_root_for_hours(alerts: Bench, kept
         await kept.anchors.work()
         kept.clock.advance(4 * 3_600)
         await alerts.fires("AuditAnchorBehind")
-        assert "invalid timestamp" in kept.anchors.known()[0].value.error
+        assert "invalid timestamp" in kept.anchors.list_cached_anchors()[0].value.error
         authority.canned = None
         await kept.anchors.work()
         await alerts.resolves("AuditAnchorBehind")
-    assert (kept.anchors.known()[0].value.anchored, kept.anchors.known()[0].value.error) == (2, "")
+    assert (
+        kept.anchors.list_cached_anchors()[0].value.anchored,
+        kept.anchors.list_cached_anchors()[0].value.error,
+    ) == (2, "")

@@ -19,7 +19,7 @@ from dwd.base.versions import Lock, LockMode
 from dwd.features.audit.recording.core.queries import Query
 from dwd.features.audit.retention import archiver, full_log, segments
 from dwd.features.audit.retention import archiver as sealer
-from dwd.features.audit.retention.proofs import prove
+from dwd.features.audit.retention.proofs import build_inclusion_proof
 from dwd.features.audit.retention.settings import RETENTION_YEARS
 from dwd.objects.bodies import GivenBody
 from dwd.objects.transfer.own_bucket import TRANSFER
@@ -41,7 +41,7 @@ async def kept(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
 
 
 async def entries(kept: Kept) -> list[ObjectInfo]:
-    return [entry async for entry in kept.archive.entries()]
+    return [entry async for entry in kept.archive.iter_objects()]
 
 
 async def found(kept: Kept, query: Query, limit: int) -> list[int]:
@@ -80,7 +80,7 @@ async def test_queries_exports_and_proofs_are_the_same_after_trimming(kept: Kept
         kept.trail.quorum = False  # so the last record gets no root, and stays hot
         told += [await exported(kept.history, **one) for one in conditions]
         kept.trail.quorum = True
-        return [*told, await prove(kept.history, 6)]
+        return [*told, await build_inclusion_proof(kept.history, 6)]
 
     before = await answers()
     await kept.settle(91)
@@ -249,7 +249,7 @@ async def test_segment_with_a_hold_of_its_own_is_neither_recorded_nor_hidden(tmp
         )
         monkeypatch.setattr(archiver.Expiry, "_has_expired", lambda *_: True)
         await kept.settle(2)
-        assert not (await kept.archive.current()).expired
+        assert not (await kept.archive.fetch_state()).expired
         assert archiver.EXPIRY_ACTION not in {one.action for one in kept.trail.acts}
 
 

@@ -21,7 +21,7 @@ from dwd.base.formats.audit import lines, verifier
 from dwd.base.formats.audit.events import TEXT_FIELDS, encode_event
 from dwd.base.formats.audit.records import Record, build_chained_record
 from dwd.base.formats.audit.verifier import CLOSING_PREFIX, Broken, Fault, Verifier, verify
-from dwd.features.audit.retention.proofs import prove
+from dwd.features.audit.retention.proofs import build_inclusion_proof
 from tests.support.fakes.audit_retention_node import act, exported, hot_history
 from tests.support.fakes.memory_audit_log import MemoryAuditLog, tree_root
 from tests.support.features.evidence import GOLDEN
@@ -74,7 +74,7 @@ def test_export_is_sound_in_pieces_of_any_size_and_is_plain_json(sample: Sample)
 
 async def test_format_is_the_one_that_was_released(sample: Sample) -> None:
     assert sample.data == (GOLDEN / "export-1.jsonl").read_bytes()
-    assert await prove(hot_history(sample.trail), 3) == (GOLDEN / "proof-1.jsonl").read_bytes()
+    assert await build_inclusion_proof(hot_history(sample.trail), 3) == (GOLDEN / "proof-1.jsonl").read_bytes()
 
 
 @pytest.mark.slow
@@ -185,12 +185,12 @@ async def test_every_record_has_a_proof_in_trees_of_every_shape() -> None:
         for _ in range(size):
             trail.note(act())
         for record in trail.records[-size:]:
-            found = verify([await prove(hot_history(trail), record.sequence)], await trail.public_key())
+            found = verify([await build_inclusion_proof(hot_history(trail), record.sequence)], await trail.public_key())
             assert (found.proof, found.first) == (True, record.sequence)
 
 
 async def test_every_altered_byte_of_a_proof_is_found(sample: Sample) -> None:
-    proof = await prove(hot_history(sample.trail), 2)
+    proof = await build_inclusion_proof(hot_history(sample.trail), 2)
     for at, byte in enumerate(proof):
         sample.fault(proof[:at], bytes([byte ^ 1]), proof[at + 1 :])
     path, _, root = proof.splitlines(keepends=True)

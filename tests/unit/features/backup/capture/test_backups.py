@@ -117,7 +117,7 @@ class Scene:
         newest = {(one.name.bucket, one.name.key): one async for one in view.versions()}
         assert {bucket for bucket, _ in newest} <= named
         return {
-            name: one.inline or b"".join([await view.block(block) for block in one.blocks])
+            name: one.inline or b"".join([await view.read_block(block) for block in one.blocks])
             for name, one in newest.items()
             if not one.content.marker
         }

@@ -19,7 +19,7 @@ from dwd.features.backup.context import dr_context
 from dwd.features.backup.core.retention import Retention
 from dwd.features.backup.core.saved import Scope
 from dwd.features.backup.maintenance import prune_job
-from dwd.features.backup.maintenance.extraction import current_objects, plain_bytes
+from dwd.features.backup.maintenance.extraction import current_objects, read_plaintext
 from dwd.features.backup.repository.identities import new_identity
 from dwd.features.backup.repository.reader import Reader
 from dwd.meta.core.control.job_rows import JobState
@@ -96,7 +96,7 @@ class Keep:
             view, found = await reader.view_at(stamp), {}
             assert await view.control()
             async for one in current_objects(view, Scope()):
-                found[one.name.key] = b"".join([chunk async for chunk in plain_bytes(view, one)])
+                found[one.name.key] = b"".join([chunk async for chunk in read_plaintext(view, one)])
             assert found == self.states[stamp]
         return promised
 

@@ -8,7 +8,7 @@ import pytest
 
 from dwd.api.admin.recoveries import PREFIX
 from dwd.features.backup.capture.policy_cursors import policy_cursors
-from dwd.features.backup.capture.status import status_of
+from dwd.features.backup.capture.status import read_policy_status
 from dwd.meta.core.control.commands import SetSetting
 from tests.support.fakes.meta_nodes import soon
 from tests.unit.features.backup.maintenance.conftest import Keep
@@ -18,9 +18,9 @@ async def test_policy_alarms_until_its_next_base_when_the_cluster_was_recovered(
     await keep.back_up()
     await keep.parts.meta.control(SetSetting(name=f"{PREFIX}1", value="{}"), deadline=soon())
     await keep.back_up()
-    assert "backup run p --full" in "".join((await status_of(keep.parts, "p", keep.policy)).alarms)
+    assert "backup run p --full" in "".join((await read_policy_status(keep.parts, "p", keep.policy)).alarms)
     await keep.done("backup.run", policy="p", full="true")
-    assert not (await status_of(keep.parts, "p", keep.policy)).alarms
+    assert not (await read_policy_status(keep.parts, "p", keep.policy)).alarms
 
 
 @pytest.mark.parametrize("since", [True, False])
@@ -33,6 +33,6 @@ async def test_base_of_1_1_alarms_only_when_the_cluster_was_recovered_since(keep
     await policy_cursors(keep.parts).update(
         "p", lambda old: replace(old, source=replace(old.source, recoveries=None, shard_map_epoch=epoch))
     )
-    assert bool((await status_of(keep.parts, "p", keep.policy)).alarms) is since
+    assert bool((await read_policy_status(keep.parts, "p", keep.policy)).alarms) is since
     await keep.back_up()  # the base that follows the upgrade
-    assert bool((await status_of(keep.parts, "p", keep.policy)).alarms) is since
+    assert bool((await read_policy_status(keep.parts, "p", keep.policy)).alarms) is since

@@ -108,10 +108,10 @@ async def test_a_prune_spares_the_packs_of_a_segment_that_a_frozen_archiver_may_
     await keep.done("backup.verify", repo="r")
 
     await keep.ship("c")
-    assert len((await repo_lock.claims(keep.parts, "r")).pending) == 1
+    assert len((await repo_lock.read_claims(keep.parts, "r")).pending) == 1
     await keep.back_up()
     await keep.done("backup.prune", repo="r", forget="b1")
-    assert not (await repo_lock.claims(keep.parts, "r")).pending
+    assert not (await repo_lock.read_claims(keep.parts, "r")).pending
     assert not keep.files("partial")
 
 
@@ -128,7 +128,7 @@ async def test_a_long_visit_keeps_its_claim(keep: Keep, monkeypatch: pytest.Monk
     monkeypatch.setattr(repo_lock, "_change", noted)
     async with repo_lock.repo_lease(keep.parts, "r", "archiver"):
         await until(lambda: len(ends) > 1)
-    assert not (await repo_lock.claims(keep.parts, "r")).visitors
+    assert not (await repo_lock.read_claims(keep.parts, "r")).visitors
 
 
 async def test_a_closed_gate_waits_only_for_the_newest_archive(keep: Keep, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -141,7 +141,7 @@ async def test_a_closed_gate_waits_only_for_the_newest_archive(keep: Keep, monke
     files, list_archive = DirectoryTarget.files, RepoScan.list_archive
 
     async def watched(target: DirectoryTarget, folder: str = "", after: str = "") -> AsyncIterator[Any]:
-        closed = (await repo_lock.claims(keep.parts, "r")).closed_by
+        closed = (await repo_lock.read_claims(keep.parts, "r")).closed_by
         async for one in files(target, folder, after=after):
             assert not (closed and keep.directory / one.path in old)
             yield one
@@ -215,7 +215,7 @@ async def test_an_archive_that_no_backup_ends_is_an_alarm(keep: Keep, monkeypatc
     await keep.retain(continuous=True)
     await keep.back_up()
     monkeypatch.setattr(status, "UNSCHEDULED_MS_MAX", -YEAR_MS)
-    assert "--schedule" in "".join((await status.status_of(keep.parts, "p", keep.policy)).alarms)
+    assert "--schedule" in "".join((await status.read_policy_status(keep.parts, "p", keep.policy)).alarms)
 
 
 async def test_lost_end_of_an_archive_is_noticed_when_control_has_forgotten_it(
@@ -229,7 +229,7 @@ async def test_lost_end_of_an_archive_is_noticed_when_control_has_forgotten_it(
     segment = keep.files("archive")[0]
     await keep.done("backup.run", policy="p", full="true")
     await keep.ship("a")
-    assert len((await repo_lock.claims(keep.parts, "r")).shipped) == 1
+    assert len((await repo_lock.read_claims(keep.parts, "r")).shipped) == 1
     await keep.done("backup.verify", repo="r")
     segment.unlink()
     assert "the archive after b1" in await keep.failed("backup.verify")
@@ -241,7 +241,7 @@ async def test_lost_end_of_an_archive_is_noticed_when_other_policies_fill_the_ga
     stamp = await keep.ship("a")
     async with repo_lock.repo_lease(keep.parts, "r", "others") as visit:
         visit.shipped.update({hold_folder(f"other{number}", 1): stamp + 1 for number in range(repo_lock.ARCHIVES_MAX)})
-    assert len((await repo_lock.claims(keep.parts, "r")).shipped) == repo_lock.ARCHIVES_MAX
+    assert len((await repo_lock.read_claims(keep.parts, "r")).shipped) == repo_lock.ARCHIVES_MAX
     keep.files("archive")[0].unlink()
     assert "the archive after b1" in await keep.failed("backup.verify")
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from dwd.features.backup.capture.status import status_of
+from dwd.features.backup.capture.status import read_policy_status
 from dwd.features.backup.catalogue.entries import gaps
 from dwd.meta.core.shard.changelog import read
 from tests.unit.features.backup.maintenance.conftest import Keep
@@ -40,4 +40,4 @@ async def test_runs_and_the_archive_go_on_when_a_row_is_damaged(
     await keep.retain()
     assert "2 unreadable versions" in (await keep.node.run("backup.run", policy="p")).error
     assert "2 unreadable versions, such as apples/'bad'" in await keep.done("backup.run", policy="p")
-    assert "were not backed up" in "".join((await status_of(keep.parts, "p", keep.policy)).alarms)
+    assert "were not backed up" in "".join((await read_policy_status(keep.parts, "p", keep.policy)).alarms)

@@ -13,7 +13,7 @@ import pytest
 from dwd.base.errors import DwError, NotFound, PermissionDenied, Unavailable
 from dwd.features.backup.capture import tree_builder
 from dwd.features.backup.capture.archiver import Archiver
-from dwd.features.backup.capture.status import BLOCKED, BackupWatch, status_of
+from dwd.features.backup.capture.status import BLOCKED, BackupWatch, read_policy_status
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import read_manifest_digests
 from dwd.features.backup.repository.targets import directory
@@ -50,7 +50,7 @@ async def alarms(keep: Keep) -> tuple[str, bool]:
     await watch.work()
     readings: Any = BLOCKED.callbacks()[0]()
     raised, watch.found = any(value for value, _ in readings), []
-    return "".join((await status_of(keep.parts, "p", keep.policy)).alarms), raised
+    return "".join((await read_policy_status(keep.parts, "p", keep.policy)).alarms), raised
 
 
 def is_waiting(keep: Keep) -> bool:
@@ -128,7 +128,7 @@ async def test_prune_of_a_full_target_ends_when_it_dies_after_each_change(
     await keep.done("backup.prune", repo="r")
     assert len(seen) >= 9
     assert (await keep.restorable(), list(await read_manifest_digests(keep.parts, "r"))) == (stamps[2:], [2])
-    assert (await repo_lock.claims(keep.parts, "r")).owed is None
+    assert (await repo_lock.read_claims(keep.parts, "r")).owed is None
 
 
 async def test_writers_finish_for_a_prune_that_ended_before_it_could_write(

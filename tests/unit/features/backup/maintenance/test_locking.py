@@ -10,7 +10,7 @@ import pytest
 from dwd.base.errors import InvalidArgument, PermissionDenied
 from dwd.features.backup.catalogue.entries import read_manifest_digests
 from dwd.features.backup.maintenance import lock_job
-from dwd.features.backup.repository.inventory import files_of
+from dwd.features.backup.repository.inventory import list_needed_files
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.waiting import until
@@ -37,7 +37,7 @@ def give_object_lock(patch: pytest.MonkeyPatch) -> set[str]:
 
 async def needed(keep: Keep, backup: str) -> set[str]:
     reader = await keep.reader()
-    return {"config/0000000001", *await files_of(reader.repository, await reader.manifest(backup))}
+    return {"config/0000000001", *await list_needed_files(reader.repository, await reader.manifest(backup))}
 
 
 async def hold(keep: Keep, backup: str, **how: Any) -> str:

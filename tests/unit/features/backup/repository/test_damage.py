@@ -23,7 +23,7 @@ from dwd.base.errors import (
 from dwd.base.versions import Lock, LockMode
 from dwd.features.backup.repository.chain import read_chain, replace_with_stub
 from dwd.features.backup.repository.identities import new_identity, parse_identity
-from dwd.features.backup.repository.inventory import check_file, files_of, list_archive_entries
+from dwd.features.backup.repository.inventory import check_file, list_archive_entries, list_needed_files
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import open_repository
 from dwd.features.backup.repository.writer import open_writer
@@ -92,7 +92,7 @@ async def test_format_one_is_read_and_written_when_the_code_has_changed(target, 
 
 async def test_every_file_is_needed_when_nothing_was_left_over(repository):
     needers = [*await Reader(repository).manifests(), *[one async for one in list_archive_entries(repository)]]
-    needed = {path for one in needers for path in await files_of(repository, one)}
+    needed = {path for one in needers for path in await list_needed_files(repository, one)}
     assert GOLDEN.keys() ^ needed == {"config/0000000001", "stubs/0000000002"}
 
 

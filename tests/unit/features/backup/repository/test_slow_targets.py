@@ -7,7 +7,7 @@ import os
 from unittest.mock import AsyncMock, Mock
 
 from dwd.features.backup.repository.targets import directory, s3
-from dwd.runtime.silence import note_progress
+from dwd.runtime.silence import record_progress
 from tests.support.fakes.virtual_time import run_virtually
 
 
@@ -15,7 +15,7 @@ def test_s3_target_waits_while_bytes_arrive() -> None:
     async def chunks():
         for _ in range(100):
             await asyncio.sleep(50)
-            note_progress()
+            record_progress()
             yield b"x"
 
     bucket = Mock(open=AsyncMock(return_value=Mock(chunks=chunks, info=Mock(size=100))))

@@ -19,7 +19,7 @@ from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import open_repository
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from dwd.features.backup.repository.writer import open_writer
-from dwd.features.backup.restore.core.spec import parse_at, time_of
+from dwd.features.backup.restore.core.spec import format_stamp_time, parse_at
 from dwd.meta.core.shard.replication.rows import Content
 from tests.support.fakes.backup_data import CLUSTER, IDENTITY, back_up, change, contents, new_writer, ship, version
 from tests.support.fakes.lying_target import LyingTarget
@@ -161,9 +161,9 @@ async def test_the_printed_end_of_a_window_can_be_restored(writer):
     await back_up(writer, [], stamp_of(50), hold=2)
     reader = Reader(writer.repository)
     for end in (20, 50):
-        assert (await reader.view_at(parse_at(time_of(stamp_of(end))))).stamp == stamp_of(end)
+        assert (await reader.view_at(parse_at(format_stamp_time(stamp_of(end))))).stamp == stamp_of(end)
         with pytest.raises(NotFound, match="not_covered") as refusal:
-            await reader.view_at(parse_at(time_of(stamp_of(end + 1))))
+            await reader.view_at(parse_at(format_stamp_time(stamp_of(end + 1))))
         assert "--at latest" in refusal.value.hint
 
 

@@ -42,7 +42,7 @@ from dwd.features.backup.maintenance.repo_scan import RepoScan
 from dwd.features.backup.maintenance.status import schedule_maintenance
 from dwd.features.backup.restore import progress
 from dwd.features.backup.restore.bootstrap import ORIGIN, BootstrapSpec, BootstrapWorker
-from dwd.features.backup.restore.core.spec import time_of
+from dwd.features.backup.restore.core.spec import format_stamp_time
 from dwd.features.backup.restore.history import record_of
 from dwd.features.backup.schedules import schedules
 from dwd.features.compliance.enforcement.core.grants import Grant, GrantRole, Purpose
@@ -56,7 +56,7 @@ from dwd.meta.core.control.commands import (
     SetBucketDocument,
     SetNamedKeyState,
 )
-from dwd.meta.core.control.iam.entities import Entity, Verb, edit_of
+from dwd.meta.core.control.iam.entities import Entity, Verb, build_edit
 from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.core.control.records.commands import SetRecord
 from dwd.meta.core.control.rows import Standing
@@ -111,7 +111,7 @@ async def new(tmp_path: Path, site: Site) -> AsyncIterator[Site]:
         kept = await repos(site.parts).find("vault")
         assert kept
         origin = Repo(location=kept.value.location, read_only=True)
-        await repos(node.parts).put(ORIGIN, origin, secret=repos(site.parts).secret(kept))
+        await repos(node.parts).put(ORIGIN, origin, secret=repos(site.parts).decrypt_secret(kept))
         yield Site(node)
 
 
@@ -165,9 +165,9 @@ async def test_sql_views_come_back_only_with_the_accounts(site: Site, new: Site)
     kept = await old_views.create(view, replacing=False, by="op")
     await site.back_up()
     await new.proof(await new.node.start("backup.restore", repo=ORIGIN))
-    assert await views.all() == []
+    assert await views.list_all() == []
     await restored(new)
-    assert await views.all() == [kept]
+    assert await views.list_all() == [kept]
 
 
 async def test_holds_and_frameworks_come_back_without_a_bucket_and_add_to_those_here(lost: Site, new: Site) -> None:
@@ -207,15 +207,15 @@ async def test_take_over_says_and_records_where_the_old_archive_ends(site: Site,
     track = await policy_cursors(site.parts).find("all")
     assert track
     await Shipper(site.parts, "all", policy, track.value).ship(Stamp(0))
-    ((folder, end),) = (await repo_lock.claims(site.parts, "vault")).shipped.items()
+    ((folder, end),) = (await repo_lock.read_claims(site.parts, "vault")).shipped.items()
     await restored(new, backup="b1")
 
     ended = await new.node.run("backup.take_over", repo=ORIGIN)
 
-    assert f"policy all in vault ends at {time_of(Stamp(end))}" in ended.result, ended.error
+    assert f"policy all in vault ends at {format_stamp_time(Stamp(end))}" in ended.result, ended.error
     next((tmp_path / "vault" / folder).glob("0*/*")).unlink()
     scan = RepoScan(await open_named(new.parts, "vault"))
-    await scan.scan_all({}, await repo_lock.archive_stamps(new.parts, "vault"))
+    await scan.scan_all({}, await repo_lock.read_archive_stamps(new.parts, "vault"))
     assert "the archive after b1" in "".join(scan.findings.values())
 
 
@@ -367,20 +367,20 @@ async def test_new_cluster_is_not_ready_until_its_objects_are_in_place(site: Sit
 
 @pytest.mark.parametrize("is_taken", [False, True])
 async def test_keys_come_back_only_with_the_rights_that_they_had(site: Site, new: Site, *, is_taken: bool) -> None:
-    guard = edit_of(Entity.POLICY, "guard", {"created": "1", "document": "{}"}, Verb.CREATE)
+    guard = build_edit(Entity.POLICY, "guard", {"created": "1", "document": "{}"}, Verb.CREATE)
     key = new_access_key()
     edits = (
         guard,
-        edit_of(Entity.GROUP, "staff", {"created": "1", "policy:guard": "yes"}, Verb.CREATE),
-        edit_of(Entity.USER, "ann", {"group:staff": "yes"}),
-        edit_of(Entity.KEY, key.id, {"expires": "7"}),
+        build_edit(Entity.GROUP, "staff", {"created": "1", "policy:guard": "yes"}, Verb.CREATE),
+        build_edit(Entity.USER, "ann", {"group:staff": "yes"}),
+        build_edit(Entity.KEY, key.id, {"expires": "7"}),
     )
     create = CreateAccessKey(access_key=key.id, user="ann", sealed_secret=encrypt_secret(site.parts.ring, key))
     await site.meta.control(CreateUser(name="ann"), deadline=soon())
     await site.meta.control(ChangeIam(edits=edits, key=create), deadline=soon())
     await site.back_up()
     if is_taken:
-        other = edit_of(Entity.POLICY, "guard", {"created": "2", "document": "[]"}, Verb.CREATE)
+        other = build_edit(Entity.POLICY, "guard", {"created": "2", "document": "[]"}, Verb.CREATE)
         await new.meta.control(ChangeIam(edits=(other,)), deadline=soon())
 
     await restored(new)

@@ -13,10 +13,10 @@ from dwd.base.ids import BlockId, Stamp, stamp_of
 from dwd.features.backup.capture import copier, flush
 from dwd.features.backup.capture.archiver import Archiver, Shipper
 from dwd.features.backup.capture.policy_cursors import end_archive
-from dwd.features.backup.capture.status import Status, status_of
+from dwd.features.backup.capture.status import Status, read_policy_status
 from dwd.features.backup.catalogue.entries import Policy, policies
 from dwd.features.backup.repository.writer import Writer
-from dwd.features.backup.restore.core.spec import time_of
+from dwd.features.backup.restore.core.spec import format_stamp_time
 from dwd.features.backup.restore.sources import Sources
 from dwd.meta.core.shard.commands import ReplaceBlock
 from dwd.meta.jobs.runner import JobRunner
@@ -41,7 +41,7 @@ async def continuous(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
 
 async def status(site: Site, wanted: Any = lambda _: True) -> Status:
     async with asyncio.timeout(2 * PATIENCE_SECONDS):
-        while not wanted(found := await status_of(site.parts, "all", CONTINUOUS)):  # noqa: ASYNC110 - polls
+        while not wanted(found := await read_policy_status(site.parts, "all", CONTINUOUS)):  # noqa: ASYNC110 - polls
             await asyncio.sleep(0.02)
     return found
 
@@ -102,7 +102,7 @@ async def test_idle_time_is_restored_and_a_full_backup_leaves_no_gap(site: Site)
     await site.put("k", b"kept")
     await archiving(site)
     await later()
-    assert (await site.restore(at=time_of(stamp_of(CLOCK.unix_ms())))).proven == 1
+    assert (await site.restore(at=format_stamp_time(stamp_of(CLOCK.unix_ms())))).proven == 1
     with pytest.raises(NotFound, match="cannot restore to that time"):
         await site.plan(at="2099-01-01T00:00:00Z")
     assert not (await site.node.run("backup.run", policy="all", full="true")).error

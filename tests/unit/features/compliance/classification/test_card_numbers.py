@@ -11,7 +11,7 @@ import pytest
 import structlog
 
 from dwd.api.s3.errors import error_document, s3_error
-from dwd.base.card_numbers import card_numbers, mask_card_numbers
+from dwd.base.card_numbers import find_card_numbers, mask_card_numbers
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.formats.audit.events import TEXT_FIELDS, AuditEvent, Kind, Outcome, decode_event, encode_event
 from dwd.base.formats.classification import DataClass
@@ -44,7 +44,7 @@ def scanned(*pieces: bytes, allowed: tuple[str, ...] = ()) -> str:
 @pytest.mark.parametrize("text", CARDS + OTHERS)
 def test_verdict_is_the_same_wherever_the_stream_is_cut(text: str) -> None:
     for data in (text.encode(), b"-" * 40 + b" " + text.encode() + b"," + b"x" * 40):
-        assert bool(list(card_numbers(data))) == (text in CARDS)
+        assert bool(list(find_card_numbers(data))) == (text in CARDS)
         assert all(bool(scanned(data[:at], data[at:])) == (text in CARDS) for at in range(len(data) + 1))
         assert bool(scanned(*(bytes([one]) for one in data))) == (text in CARDS)
 

@@ -8,7 +8,7 @@ import pytest
 
 from dwd.base.formats.compliance import Framework, NotRefused, Scope, State
 from dwd.base.units import DAY_MS
-from dwd.cluster.keyring_rotation import note_rotation
+from dwd.cluster.keyring_rotation import record_keyring_rotation
 from dwd.features.compliance.classification.crypto import KEY_TOO_OLD, KeyAges
 from dwd.features.compliance.enforcement.checks.classes import ClassChecks
 from dwd.features.compliance.enforcement.checks.crypto import CryptoChecks
@@ -79,7 +79,7 @@ async def test_old_keys_are_found_and_old_access_keys_refused_under_iso_27001(no
     assert "rejected" in await checks.verify_key_age(SCOPE)
     job = Job(JobPlan(steps=(), lines=()), {})
     job.node = node
-    await note_rotation(job, clock)
+    await record_keyring_rotation(job, clock)
     found = await checks.probe_key_age(SCOPE)
     assert found is not None
     assert "access key OLD" in found.why

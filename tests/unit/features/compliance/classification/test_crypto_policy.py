@@ -11,7 +11,7 @@ from typing import Any, cast
 import pytest
 
 from dwd.base.crypto_policy import ALGORITHMS
-from dwd.net.http.tls import client_context, server_context
+from dwd.net.http.tls import client_context, new_server_context
 from dwd.net.keys import fips
 from dwd.node.config.settings import Settings
 from dwd.node.interpreter import options_of, prepare_process
@@ -71,7 +71,7 @@ def test_breach_is_found(source: str) -> None:
 
 
 def test_contexts_offer_only_forward_secrecy_and_authenticated_encryption() -> None:
-    for context in (server_context(), client_context()):
+    for context in (new_server_context(), client_context()):
         assert context.minimum_version is ssl.TLSVersion.TLSv1_2
         assert all(one["aead"] and one["kea"] in {"kx-ecdhe", "kx-any"} for one in context.get_ciphers())
     assert client_context().check_hostname

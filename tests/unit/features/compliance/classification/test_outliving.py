@@ -57,7 +57,7 @@ async def test_hold_and_retention_for_all_buckets_outlive_the_last_of_their_clas
     await retain(node, "phi")
     await node.service.delete_bucket(OWNER, "bkt", deadline=soon())
     later = await classified(node, "later")
-    assert (later.hold_on(frozenset({PHI})).name, later.retention_seconds(PHI)) == ("case", DAY)
+    assert (later.find_hold(frozenset({PHI})).name, later.retention_seconds(PHI)) == ("case", DAY)
     await Classifier(node.context).release("case")
     for bucket in ("bkt", "later"):
         await Classifier(node.context).label(bucket, Selector(), None, lower=True)

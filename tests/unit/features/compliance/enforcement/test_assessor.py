@@ -62,12 +62,12 @@ async def test_history_tells_violations_gaps_and_the_time_without_the_framework(
     await rounds.work()
     clock.advance(3_600)
     assert (await tls(assessor, Scope(framework=PHI.framework))).state is State.NOT_ASSESSED
-    assert (await assessor.store.spans(PHI, from_ms=began, to_ms=clock.unix_ms()))[CheckId.TLS][-1].gap
+    assert (await assessor.store.read_periods(PHI, from_ms=began, to_ms=clock.unix_ms()))[CheckId.TLS][-1].gap
     await rounds.work()
     clock.advance(1)
     await clinic.set(SWITCH, "")
     await rounds.work()
-    spans = (await assessor.store.spans(PHI, from_ms=began, to_ms=clock.unix_ms() + 1))[CheckId.TLS]
+    spans = (await assessor.store.read_periods(PHI, from_ms=began, to_ms=clock.unix_ms() + 1))[CheckId.TLS]
     assert [(one.from_ms - began, one.state, one.why, one.gap) for one in spans] == [
         (0, State.NOT_ASSESSED, NOT_ENABLED, False),
         (1_000, State.ENFORCED, "", False),
@@ -98,7 +98,7 @@ async def test_violation_that_was_trimmed_away_is_a_gap_whatever_other_scopes_sa
         await assessor.assess(PHI)
         clinic.clock.advance(1)
     await assessor.store.trim(PHI)
-    spans = await assessor.store.spans(PHI, from_ms=began, to_ms=began + 1_000)
+    spans = await assessor.store.read_periods(PHI, from_ms=began, to_ms=began + 1_000)
     assert [(one.state, one.gap) for one in spans[CheckId.TLS]] == [(State.NOT_ASSESSED, True)]
 
 
@@ -137,7 +137,7 @@ async def test_outage_of_three_minutes_is_a_gap_and_repeats_no_self_test(clinic:
     for seconds in (*[30] * 9, 180, 30):
         await rounds.work()
         clock.advance(seconds)
-    spans = (await assessor.store.spans(PHI, from_ms=began, to_ms=clock.unix_ms()))[CheckId.TLS]
+    spans = (await assessor.store.read_periods(PHI, from_ms=began, to_ms=clock.unix_ms()))[CheckId.TLS]
     assert [one.gap for one in spans] == [False, True, False]
     assert 180_000 - 1 <= spans[1].to_ms - spans[1].from_ms <= 240_000
     assert check.tests == 1

@@ -87,7 +87,9 @@ class Past:
     async def report(self, since: int = 0, scope: Scope = PHI) -> Report:
         context, now = self.context(), self.clinic.clock.unix_ms()
         period = Period(from_unix_ms=self.began + since * 1000, to_unix_ms=now)
-        return await reports.report(context, scope, period, Origin(cluster="c", version="1", by="", made_unix_ms=now))
+        return await reports.build_compliance_report(
+            context, scope, period, Origin(cluster="c", version="1", by="", made_unix_ms=now)
+        )
 
     async def exceptions(self, since: int = 0, scope: Scope = PHI) -> list[tuple[int, int, State]]:
         (check,) = (one for one in (await self.report(since, scope)).assessment.checks if one.check is CheckId.TLS)

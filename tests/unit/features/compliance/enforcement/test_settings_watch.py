@@ -27,7 +27,7 @@ async def test_change_by_hand_is_found_and_no_change_by_a_verb(clinic: Clinic) -
     await clinic.objects.delete_bucket(OWNER, "lobby", deadline=soon())
     await clinic.bucket("lobby")
     await clinic.set_by_hand("something.else", "is no setting")
-    assert not watch.drift()
+    assert not watch.describe_drift()
     for key, forged, true in (
         ("compliance.logoff", "15m", "5m"),
         ("compliance.logoff", "", "5m"),
@@ -36,47 +36,47 @@ async def test_change_by_hand_is_found_and_no_change_by_a_verb(clinic: Clinic) -
         await clinic.set_by_hand(key, forged)
         await watch.work()
         await watch.save_baseline()
-        assert f"{key} was edited directly" in watch.drift()
+        assert f"{key} was edited directly" in watch.describe_drift()
         assert clinic.meta.view.has_records("compliance.drift")
         await clinic.set(key, true)
         await watch.work()
-        assert not watch.drift()
+        assert not watch.describe_drift()
         assert not clinic.meta.view.has_records("compliance.drift")
     await Records(KIND, Baseline, meta=clinic.meta, clock=clinic.clock).put("settings", Baseline(version=0, values={}))
-    assert BROKEN in watch.drift()
+    assert BROKEN in watch.describe_drift()
     await watch.save_baseline()
-    assert not watch.drift()
+    assert not watch.describe_drift()
 
 
 async def test_change_by_hand_is_told_when_other_replicas_mended_it_before_anybody_looked(clinic: Clinic) -> None:
     await clinic.enable()
     clinic.repairs.record_corruption(CONTROL_GROUP, "table jobs has corrupt rows")
-    assert not clinic.watch.drift()
+    assert not clinic.watch.describe_drift()
     clinic.repairs.record_corruption(CONTROL_GROUP, "table settings has corrupt rows")
     await clinic.watch.work()
-    assert REPAIRED in clinic.watch.drift()
+    assert REPAIRED in clinic.watch.describe_drift()
     assert clinic.meta.view.has_records("compliance.drift")
     clinic.clock.advance(REPAIR_REPORTED_SECONDS)
-    assert not clinic.watch.drift()
+    assert not clinic.watch.describe_drift()
 
 
 async def test_framework_guards_the_next_bucket_of_its_name_and_is_no_change_by_hand(clinic: Clinic) -> None:
     await clinic.enable()
     await clinic.objects.delete_bucket(OWNER, "phi", deadline=soon())
     await clinic.watch.work()
-    assert not clinic.watch.drift()
+    assert not clinic.watch.describe_drift()
     await clinic.bucket("phi")
     assert await clinic.refused(by_jane(tls_version="")) == "transit.tls"
-    assert not clinic.watch.drift()
+    assert not clinic.watch.describe_drift()
     await clinic.set_by_hand("compliance.hipaa@bucket/phi", "")
-    assert "edited directly" in clinic.watch.drift()
+    assert "edited directly" in clinic.watch.describe_drift()
 
 
 async def test_framework_of_another_region_gets_a_baseline_and_its_settings(clinic: Clinic) -> None:
     await clinic.set("security.monitor", "off")
     await clinic.set("compliance.pci", "on")
     await clinic.assessing({})[1].work()
-    assert not clinic.watch.drift()
+    assert not clinic.watch.describe_drift()
     assert clinic.meta.view.topology().setting("security.monitor") == "on"
 
 

@@ -36,14 +36,14 @@ async def test_time_line_has_its_events_and_warnings_and_ends_when_it_is_closed(
     await happen(meta, "elsewhere", "node/n4")
     made = await incidents.open("n3 is gone", Change(about=("node/n3",)), began_ms=0, by="ann")
     await happen(meta, "a warning", "node/n4", Severity.WARNING)
-    assert {one.text for one in (await incidents.show(made.id))[1].events} == {"before", "a warning"}
+    assert {one.text for one in (await incidents.get_with_timeline(made.id))[1].events} == {"before", "a warning"}
     await incidents.change(made.id, Change(status=CLOSED, cause="a fuse"), by="bob")
     await happen(meta, "afterwards", "node/n3")
-    closed, timeline = await incidents.show(made.id)
+    closed, timeline = await incidents.get_with_timeline(made.id)
     assert (closed.cause, closed.owner, [one.by for one in timeline.notes]) == ("a fuse", "ann", ["ann", "bob"])
     assert {one.text for one in timeline.events} == {"before", "a warning"}
-    assert await incidents.latest(9, closed=False) == ([], False)
-    assert await incidents.latest(9, closed=True) == ([closed], False)
+    assert await incidents.list_latest(9, closed=False) == ([], False)
+    assert await incidents.list_latest(9, closed=True) == ([closed], False)
 
 
 async def test_bad_changes_are_refused_and_change_nothing(meta: MetaClient, clock: ManualClock) -> None:
@@ -51,7 +51,7 @@ async def test_bad_changes_are_refused_and_change_nothing(meta: MetaClient, cloc
     await incidents.open("one", Change(), began_ms=0, by="ann")
     await incidents.open("two", Change(), began_ms=0, by="ann")
     await incidents.change("i2", Change(status=CLOSED, cause="a fuse"), by="ann")
-    before = [await incidents.show(name) for name in ("i1", "i2")]
+    before = [await incidents.get_with_timeline(name) for name in ("i1", "i2")]
     for code, attempt in (
         ("incident.no_cause", incidents.change("i1", Change(status=CLOSED, cause="  "), by="ann")),
         ("incident.no_change", incidents.change("i1", Change(status="open"), by="ann")),
@@ -66,14 +66,14 @@ async def test_bad_changes_are_refused_and_change_nothing(meta: MetaClient, cloc
         with pytest.raises(DwError) as refused:
             await attempt
         assert refused.value.code == code
-    assert [await incidents.show(one.id) async for one in incidents.each(closed=True)] == before[::-1]
+    assert [await incidents.get_with_timeline(one.id) async for one in incidents.each(closed=True)] == before[::-1]
 
 
 async def test_card_number_is_masked_wherever_it_is_written(meta: MetaClient, clock: ManualClock) -> None:
     incidents, text = Incidents(meta, clock), "found 4111111111111111"
     await incidents.open(text, Change(note=text), began_ms=0, by="ann")
     await incidents.change("i1", Change(status=CLOSED, cause=text), by="ann")
-    assert text not in repr(await incidents.show("i1"))
+    assert text not in repr(await incidents.get_with_timeline("i1"))
 
 
 async def test_writers_at_the_same_time_lose_no_incident_and_no_note(meta: MetaClient, clock: ManualClock) -> None:
@@ -81,7 +81,7 @@ async def test_writers_at_the_same_time_lose_no_incident_and_no_note(meta: MetaC
     made = await asyncio.gather(*(incidents.open(title, Change(), began_ms=0, by="ann") for title in "abc"))
     assert sorted(one.id for one in made) == ["i1", "i2", "i3"]
     await asyncio.gather(*(incidents.change("i1", Change(note=note), by="ann") for note in "xyz"))
-    assert sorted(one.text for one in (await incidents.show("i1"))[1].notes[1:]) == ["x", "y", "z"]
+    assert sorted(one.text for one in (await incidents.get_with_timeline("i1"))[1].notes[1:]) == ["x", "y", "z"]
 
 
 async def test_check_is_violated_while_nobody_attends_to_an_open_incident(
@@ -89,12 +89,12 @@ async def test_check_is_violated_while_nobody_attends_to_an_open_incident(
 ) -> None:
     incidents = Incidents(meta, clock)
     await incidents.open("one", Change(), began_ms=0, by="ann")
-    await incidents.show("i1")
+    await incidents.get_with_timeline("i1")
     assert await incidents.probe(SCOPE) is None
     clock.advance(8 * DAY_SECONDS)
     assert (await incidents.probe(SCOPE)).state is State.VIOLATED
     await incidents.change("i1", Change(note="still at it"), by="ann")
-    await incidents.show("i1")
+    await incidents.get_with_timeline("i1")
     assert await incidents.probe(SCOPE) is None
     assert "was rejected" in await incidents.self_test(SCOPE)
     monkeypatch.setattr(rules, "_check", lambda *_: None)

@@ -65,10 +65,10 @@ class Desk:
         await self.watch.work()
 
     async def decisions(self) -> dict[str, str]:
-        return {one.holder: one.decision for one in (await self.reviews.show("r1"))[1]}
+        return {one.holder: one.decision for one in (await self.reviews.get_with_entries("r1"))[1]}
 
     async def in_force(self) -> set[str]:
-        return {one.holder for one in await self.reviews.holders.accounts()}
+        return {one.holder for one in await self.reviews.holders.list_accounts()}
 
     async def state(self) -> State:
         await self.reviews.history()
@@ -115,7 +115,7 @@ async def test_what_nobody_attests_expires_when_the_review_is_due(desk: Desk) ->
 
 
 async def test_last_admins_are_spared_and_the_check_says_so_until_one_is_attested(desk: Desk) -> None:
-    admins = {one.holder for one in await desk.reviews.holders.accounts() if one.admin}
+    admins = {one.holder for one in await desk.reviews.holders.list_accounts() if one.admin}
     await desk.reviews.open(0, by="ann")
     await desk.attest("token/t1")
     await desk.after(14)
@@ -142,7 +142,7 @@ async def test_bad_decisions_are_refused_and_change_nothing(desk: Desk) -> None:
         ("review.decided", desk.attest("token/t1")),
         ("review.open", desk.reviews.open(0, by="ann")),
         ("review.due", desk.reviews.open(-1, by="ann")),
-        ("review.not_found", desk.reviews.show("r2")),
+        ("review.not_found", desk.reviews.get_with_entries("r2")),
     ):
         with pytest.raises(DwError) as refused:
             await attempt

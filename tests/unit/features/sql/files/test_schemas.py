@@ -13,7 +13,7 @@ import pytest
 
 from dwd.base.errors import DwError
 from dwd.features.sql.worker.files import parquet_reader
-from dwd.features.sql.worker.files.json_fractions import with_long_fractions_quoted
+from dwd.features.sql.worker.files.json_fractions import quote_long_fractions
 from dwd.features.sql.worker.files.source import SEPARATE_COLUMNS_MAX
 from tests.support.fakes.lying_files import parquet
 from tests.support.fakes.sql_in_process import InProcess
@@ -158,7 +158,7 @@ def test_long_fractions_are_quoted_only_outside_strings_wherever_the_chunks_end(
     form, long = b'["\\\\",@,"\\" #,",@,\n"a #",0.30000000000000004,#e5]\n@', b"-0.12345678901234567890123"
     data = form.replace(b"@", long).replace(b"#", long)
     for step in range(1, len(data)):
-        found = with_long_fractions_quoted(data[at : at + step] for at in range(0, len(data), step))
+        found = quote_long_fractions(data[at : at + step] for at in range(0, len(data), step))
         assert b"".join(found) == form.replace(b"@", b'"#"').replace(b"#", long)
 
 

@@ -29,7 +29,7 @@ from dwd.features.sql.postgres.wiring import KeysAndTokens
 from dwd.meta.core.control.rows import Standing
 from dwd.net.http.proxies import TrustedProxies
 from dwd.net.http.reloading_tls import ReloadingTls
-from dwd.net.keys.api_tokens import id_of
+from dwd.net.keys.api_tokens import parse_token_id
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Request
 from dwd.objects.authentication import Credential
@@ -126,7 +126,7 @@ class Door:
     async def token_session(self, seconds: float) -> Wire:
         """Signs in with a token that expires after `seconds`."""
         word, wire = self.tokens.add(expires_unix_ms=self.clock.unix_ms() + int(seconds * 1000)), await self.wire()
-        await wire.ask(startup(user=id_of(word), database="dwd"))
+        await wire.ask(startup(user=parse_token_id(word), database="dwd"))
         await wire.until_ready(message(b"p", word))
         return wire
 
@@ -273,7 +273,7 @@ async def test_client_that_does_not_sign_in_in_time_is_cut_and_a_session_is_not(
     silent, session = await door.wire(), await door.session()
     await silent.ask(startup(user="ANN"))
     door.clock.advance(door.server.gate.limits.head_seconds + 1)
-    door.server.gate.sweep()
+    door.server.gate.close_overdue()
     assert (await silent.last(), told(await session.ask(query("")))) == ("", "I")
 
 

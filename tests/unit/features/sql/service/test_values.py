@@ -77,7 +77,7 @@ def test_penalties_remember_a_bounded_number_of_users_and_addresses() -> None:
     for number in range(SCORES_MAX):
         penalties.record_failure(f"user/{number}", str(number), 0.0, allowed=1, weight=9)
     assert len(penalties) == SCORES_MAX
-    assert [penalties.delay(f"user/{number}", "", 0.0, allowed=1) > 0 for number in (0, SCORES_MAX - 1)] == [
+    assert [penalties.reserve_start(f"user/{number}", "", 0.0, allowed=1) > 0 for number in (0, SCORES_MAX - 1)] == [
         False,
         True,
     ]

@@ -17,7 +17,7 @@ from dwd.base.errors import InvalidArgument, Unavailable
 from dwd.base.ids import BlockId, GroupId, NodeId
 from dwd.base.units import DAY_MS, UNIX_MS_MAX
 from dwd.blocks.healing.repair_log import Entry, RepairLog, RepairState
-from dwd.features.audit.sql_table import audit_rows
+from dwd.features.audit.sql_table import scan_audit_rows
 from dwd.features.metrics import catalogue
 from dwd.features.metrics.sql_table import metric_rows, spans
 from dwd.features.sql.api import repair_history
@@ -154,6 +154,6 @@ async def test_audit_and_events_are_refused_when_their_copy_may_be_old(monkeypat
 
     monkeypatch.setattr(events, "read_history", stale)
     scan = SimpleNamespace(period=lambda: (0, 1), only=lambda _: "")
-    for rows in (events.event_rows(None, scan), audit_rows(SimpleNamespace(head=stale), {}, scan)):
+    for rows in (events.event_rows(None, scan), scan_audit_rows(SimpleNamespace(head=stale), {}, scan)):
         with pytest.raises(Unavailable, match="may be missing its newest rows"):
             await every(rows)

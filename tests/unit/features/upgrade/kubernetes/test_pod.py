@@ -49,7 +49,7 @@ async def test_the_first_pod_founds_although_others_ask_for_tokens_meanwhile(api
 @pytest.mark.parametrize(("name", "founded"), [("dwd-1", False), ("dwd-0", True)])
 async def test_a_pod_asks_for_a_token_when_it_is_not_the_first_or_a_cluster_exists(api, tmp_path, name, founded):
     if founded:
-        await JoinSecret(api, "dwd").claim("a-cluster")
+        await JoinSecret(api, "dwd").claim_for_cluster("a-cluster")
     with pytest.raises(Unavailable, match="join token"):
         await prepare(api, tmp_path, name)
     assert not identity.exists(tmp_path / "identity")

@@ -8,8 +8,8 @@ import pytest
 
 from dwd.base.errors import InvalidArgument, NotFound, SafetyRefused
 from dwd.base.releases import Release
-from dwd.features.upgrade.kubernetes.core.objects import Pod, StatefulSet, ordinal_of, pod_of
-from dwd.features.upgrade.kubernetes.core.switch_plan import installation, plan_switch
+from dwd.features.upgrade.kubernetes.core.objects import Pod, StatefulSet, ordinal_of, parse_pod
+from dwd.features.upgrade.kubernetes.core.switch_plan import installation_of_pod, plan_switch
 
 RELEASES = {"o": Release(1, 1, 0), "N": Release(1, 2, 0)}
 ON_DELETE, UNCHANGED = None, "unchanged"
@@ -91,7 +91,7 @@ def test_a_switch_is_refused_when_it_would_reach_other_pods_or_none():
     ],
 )
 def test_a_pod_counts_as_switched_once_the_controller_will_replace_it(partition, ending, active, running, crashes):
-    found = installation(stateful_set("N", partition), replace(pods("ooo")[1], ending=ending), 1)
+    found = installation_of_pod(stateful_set("N", partition), replace(pods("ooo")[1], ending=ending), 1)
     assert (found.active, found.running, found.crashes) == (RELEASES[active], running, crashes)
 
 
@@ -104,4 +104,4 @@ def test_a_node_outside_the_stateful_set_is_named(name):
 @pytest.mark.parametrize("image", ["dwd", "dwd:latest", "r:5000/dwd", "dwd:1.1.0@sha256:00"])
 def test_an_image_is_refused_when_its_tag_is_no_release(image):
     with pytest.raises(InvalidArgument, match="is not a release"):
-        pod_of({"metadata": {"uid": "u"}, "spec": {"containers": [{"name": "dwd", "image": image}]}})
+        parse_pod({"metadata": {"uid": "u"}, "spec": {"containers": [{"name": "dwd", "image": image}]}})

@@ -68,11 +68,11 @@ async def test_dry_run_changes_nothing_and_no_log_keeps_a_later_entry_after_the_
 
         dry = await engine.dry_run()
         assert (dry.groups, dry.rows, dry.faults, list(scratch.iterdir())) == (1, 3, (), [])
-        assert {one.version for one in (await engine.ledgers()).values()} == {NEWEST - 1}
+        assert {one.version for one in (await engine.read_migration_histories()).values()} == {NEWEST - 1}
 
         await engine.activate(job, by="ann")
         await engine.migrate_rows(job, by="ann", rows_per_second=1_000)
-        raised = await engine.ledgers()
+        raised = await engine.read_migration_histories()
         assert (job.done, {one.version for one in raised.values()}) == (3, {NEXT})
 
         await engine.go_back(job, NEWEST - 1)

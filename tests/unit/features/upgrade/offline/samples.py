@@ -68,7 +68,7 @@ def populate_index(path: Path, rows: int) -> None:
 
 def populate_archive(path: Path, rows: int) -> None:
     with closing(Archive(path, on_evicted=lambda _: None)) as archive:
-        archive.timeline()
+        archive.read_timeline()
     for row in range(rows):
         run(path, "INSERT INTO chunks (step, metric, start, bytes, chunk) VALUES (10, 'm', ?, 1, x'00')", row)
 

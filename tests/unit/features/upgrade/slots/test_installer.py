@@ -21,7 +21,7 @@ from dwd.base.errors import DwError
 from dwd.base.json_form import to_json
 from dwd.features.upgrade.slots import environment, installer
 from dwd.features.upgrade.slots.core.activation import ActivationRecord
-from dwd.features.upgrade.slots.core.manifest import Manifest, Wheel, signed_message
+from dwd.features.upgrade.slots.core.manifest import Manifest, Wheel, message_to_sign
 from dwd.features.upgrade.slots.release_directory import ReleaseDirectory, in_use
 from dwd.net.keys.signing_keys import read_signing_key
 from dwd.node.commands.slot import app
@@ -174,7 +174,7 @@ def test_signed_manifest_is_refused_when_it_is_not_understood(
     publisher: Publisher, form: int, name: str, code: str
 ) -> None:
     encoded = to_json(Manifest(format=form, release="1.1.0", wheels=(Wheel(name=name, size_bytes=1, sha256=""),)))
-    signature = read_signing_key(publisher.key, keygen="").sign(signed_message(encoded))
+    signature = read_signing_key(publisher.key, keygen="").sign(message_to_sign(encoded))
     artefact = altered(publisher.pack(), lambda _: {"manifest.json": encoded, "manifest.sig": signature})
     assert publisher.refuses(artefact) == code
 

@@ -273,4 +273,4 @@ async def test_release_that_never_ran_is_not_the_way_back(machine: Machine) -> N
 
 
 def test_pauses_between_starts_double_up_to_a_minute() -> None:
-    assert [stint.longer_pause(seconds) for seconds in (0, 1, 40)] == [stint.PAUSE_SECONDS_FIRST, 2, 60]
+    assert [stint.next_restart_delay(seconds) for seconds in (0, 1, 40)] == [stint.PAUSE_SECONDS_FIRST, 2, 60]

@@ -30,9 +30,9 @@ def request(secrets: Secrets, notification: Notification) -> Request:
     embed: dict[str, object] = {
         "title": fit_text(message_text.headline(notification), TITLE_MAX, _ESCAPES),
         "color": colours.get(notification.action, _GREY),
-        "footer": {"text": fit_text(message_text.origin(notification), FOOTER_MAX)},
+        "footer": {"text": fit_text(message_text.format_origin(notification), FOOTER_MAX)},
     }
-    if details := message_text.details_without_files(notification):
+    if details := message_text.format_details_without_files(notification):
         embed["description"] = fit_text(details, DESCRIPTION_MAX, _ESCAPES)
     if command := message_text.command_of(notification):
         embed["fields"] = [{"name": "Run", "value": _format_command(command)}]

@@ -40,8 +40,8 @@ def build_email(mail: Mail, notification: Notification) -> bytes:
     parts = (
         message_text.headline(notification),
         f"Run:\n    {command}" if command else "",
-        message_text.details(notification),
-        f"-- \n{message_text.origin(notification)}\n",
+        message_text.format_details(notification),
+        f"-- \n{message_text.format_origin(notification)}\n",
     )
     message.set_content(fit_text("\n\n".join(filter(None, parts)), BODY_MAX))
     for attachment in notification.attachments:

@@ -46,7 +46,7 @@ def request(channel: Channel, secrets: Secrets, notification: Notification) -> R
     )
 
 
-def heartbeat(channel: Channel, secrets: Secrets) -> Request:
+def build_heartbeat_request(channel: Channel, secrets: Secrets) -> Request:
     return _build_request(channel, secrets, f"/v2/heartbeats/{quote(channel.genie.heartbeat, safe='')}/ping", {})
 
 
@@ -66,7 +66,7 @@ def _build_alert(channel: Channel, notification: Notification) -> dict[str, obje
     labels = sorted(notification.labels.items())[:LABELS_MAX]
     tags = dict.fromkeys(fit_text(tag, TAG_MAX, _HTML) for tag in (*genie.tags, "dwd", *map(":".join, labels)))
     details = {fit_text(name, LABEL_MAX, _HTML): fit_text(value, LABEL_MAX, _HTML) for name, value in labels}
-    description = message_text.details_without_files(notification)
+    description = message_text.format_details_without_files(notification)
     if notification.command:
         details["command"] = fit_text(notification.command, COMMAND_MAX, _HTML)
         description = f"Run: {notification.command}\n\n{description}"

@@ -46,7 +46,7 @@ def _build_payload(notification: Notification) -> dict[str, object]:
     labels = sorted(notification.labels.items())[:LABELS_MAX]
     details = {
         "command": fit_text(notification.command, DETAILS_MAX),
-        "details": fit_text(message_text.details_without_files(notification), DETAILS_MAX),
+        "details": fit_text(message_text.format_details_without_files(notification), DETAILS_MAX),
         "labels": {fit_text(name, NAME_MAX): fit_text(value, NAME_MAX) for name, value in labels},
     }
     return {

@@ -20,11 +20,11 @@ _ESCAPES = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;"})
 def request(secrets: Secrets, notification: Notification) -> Request:
     headline = message_text.headline(notification)
     blocks: list[object] = [{"type": "header", "text": _format_plain(headline, HEADER_MAX)}]
-    if details := message_text.details_without_files(notification):
+    if details := message_text.format_details_without_files(notification):
         blocks.append({"type": "section", "text": _format_plain(details, TEXT_MAX)})
     if command := message_text.command_of(notification):
         blocks.append({"type": "section", "text": _format_command(command)})
-    blocks.append({"type": "context", "elements": [_format_plain(message_text.origin(notification), TEXT_MAX)]})
+    blocks.append({"type": "context", "elements": [_format_plain(message_text.format_origin(notification), TEXT_MAX)]})
     message = {
         "text": fit_text(headline, TEXT_MAX, _ESCAPES),
         "mrkdwn": False,

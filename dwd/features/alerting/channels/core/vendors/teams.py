@@ -22,14 +22,14 @@ def request(secrets: Secrets, notification: Notification) -> Request:
     colour = {Action.TRIGGER: _COLOURS[notification.severity], Action.RESOLVE: "Good"}.get(notification.action)
     body = [_make_line(message_text.headline(notification), size="Medium", weight="Bolder", color=colour or "Default")]
     bytes_left = DETAILS_MAX
-    for text in filter(str.strip, message_text.details_without_files(notification).splitlines()):
+    for text in filter(str.strip, message_text.format_details_without_files(notification).splitlines()):
         bytes_left -= len(encode_json(line := _make_line(text)))
         body.append(line if bytes_left >= 0 else _make_line(message_text.ELLIPSIS))
         if bytes_left < 0:
             break
     if command := message_text.command_of(notification):
         body.append(_make_line(command, fontType="Monospace"))
-    body.append(_make_line(message_text.origin(notification), size="Small", isSubtle=True))
+    body.append(_make_line(message_text.format_origin(notification), size="Small", isSubtle=True))
     card = {"type": "AdaptiveCard", "version": "1.4", "msteams": {"width": "Full"}, "body": body}
     attachment = {"contentType": "application/vnd.microsoft.card.adaptive", "contentUrl": None, "content": card}
     return Request(

@@ -7,7 +7,7 @@ from typing import LiteralString
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import function_name, walk_nodes
 from dwd.features.sql.worker.postgres.translation.arrays import require_one_dimension
-from dwd.features.sql.worker.postgres.translation.context import Context, Rules, unsupported
+from dwd.features.sql.worker.postgres.translation.context import Context, Rules, unsupported_error
 from dwd.features.sql.worker.postgres.translation.macros import as_numeric, call_macro
 from dwd.features.sql.worker.postgres.translation.rounding import may_repeat
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, copy_tree, digits_of, fill
@@ -35,7 +35,7 @@ def _translate_collection(context: Context, value: Node, *separator: Node) -> No
         if any(
             part.get("distinct") and _orders(part) for part in walk_nodes(value)
         ):  # each level would double the query
-            raise unsupported("nesting aggregates with DISTINCT", "give the outer one an ORDER BY")
+            raise unsupported_error("nesting aggregates with DISTINCT", "give the outer one an ORDER BY")
         order = {"type": "ASCENDING", "null_order": "ORDER_DEFAULT", "expression": value}
         node["order_bys"] = {"type": "ORDER_MODIFIER", "orders": [order]}
     return node

@@ -6,7 +6,7 @@ from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import arguments, function_name
-from dwd.features.sql.worker.postgres.translation.context import Context, Rules, template_rule, unsupported
+from dwd.features.sql.worker.postgres.translation.context import Context, Rules, template_rule, unsupported_error
 from dwd.features.sql.worker.postgres.translation.literals import build_typed_array, coerce_untyped
 from dwd.features.sql.worker.postgres.translation.text_forms import element_variable, for_each, format_as_text
 from dwd.features.sql.worker.postgres.translation.times import as_instant
@@ -44,7 +44,9 @@ def require_one_dimension(context: Context, element: Node) -> None:
         if "json" in function_name(parent) or (parent["class"] == "CAST" and context.kind(parent) == "text"):
             return
     if context.kind(element) == "array":
-        raise unsupported("an array of several dimensions", "[[1], [2]] and list() make lists of lists, sent as JSON")
+        raise unsupported_error(
+            "an array of several dimensions", "[[1], [2]] and list() make lists of lists, sent as JSON"
+        )
 
 
 def translate_subscript(context: Context, node: Node) -> Node | None:
@@ -60,7 +62,9 @@ def translate_subscript(context: Context, node: Node) -> Node | None:
     if function_name(context.scopes.definition(value)) in {"split", "string_split", "str_split", "list"}:
         return None
     if is_negative:
-        raise unsupported("a negative subscript", "list_extract(a, -1) and list_slice(a, -2, -1) count from the end")
+        raise unsupported_error(
+            "a negative subscript", "list_extract(a, -1) and list_slice(a, -2, -1) count from the end"
+        )
     clamped = (bound if stays else fill("if($1 < 0, 0, $1)", bound) for bound, stays in zip(bounds, plain, strict=True))
     return node | {"children": [value, *clamped]}
 

@@ -8,7 +8,7 @@ from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import arguments, function_name
-from dwd.features.sql.worker.postgres.translation.context import Context, as_kind, branches, kind_of, unsupported
+from dwd.features.sql.worker.postgres.translation.context import Context, as_kind, branches, kind_of, unsupported_error
 from dwd.features.sql.worker.postgres.translation.literals import build_typed_array, parse_literal
 from dwd.features.sql.worker.postgres.translation.rounding import DIGITS, as_float, is_numeric, round_digits
 from dwd.features.sql.worker.postgres.translation.text_forms import FREE_SCALE, as_text, element_variable, for_each
@@ -75,7 +75,7 @@ def _cast_by_spelling(context: Context, node: Node) -> Node | None:
     name = target["type_name"].lower()
     if spelling == '"char"':
         if context.place.clause == "select_list" and not context.place.parents and not context.reads_catalogue:
-            raise unsupported('a column of the type "char"', "cast it to text")
+            raise unsupported_error('a column of the type "char"', "cast it to text")
         return _to_text(context, child, 1, is_padded=False)
     if name in {"varchar", "text", "bpchar"}:
         is_padded = bool(_PADDED.match(spelling))
@@ -89,11 +89,11 @@ def _cast_by_spelling(context: Context, node: Node) -> Node | None:
         value = cast(child, word.upper() + zone)
         return value if modifier == 6 else fill(_ROUNDED_TIME, value, constant(10 ** (6 - modifier)))
     if modifier is not None and word == "bit":
-        raise unsupported("bit(n)", "use bin() or the operators on integers")
+        raise unsupported_error("bit(n)", "use bin() or the operators on integers")
     return _to_scalar(context, node, name) if name in _READ or word in _READ else None
 
 
-def narrow_beside_real(context: Context, node: Node) -> None:
+def cast_numerics_to_real(context: Context, node: Node) -> None:
     """Casts `numeric` operands to `real`, in place, where CASE, COALESCE, least() or greatest() mixes the two types.
 
     PostgreSQL gives such an expression the type `real`.

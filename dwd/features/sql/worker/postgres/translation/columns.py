@@ -7,7 +7,7 @@ from collections import Counter
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tokens import Kind, fold_case, tokenize
 from dwd.features.sql.guard.tree import arguments, function_name, walk_nodes
-from dwd.features.sql.worker.postgres.translation.context import Context, unsupported
+from dwd.features.sql.worker.postgres.translation.context import Context, unsupported_error
 from dwd.features.sql.worker.postgres.translation.literals import coerce_untyped
 from dwd.features.sql.worker.postgres.translation.text_forms import format_as_text, is_whole_row
 from dwd.features.sql.worker.syntax.expressions import constant, digits_of, fill, literal_of, operands, select
@@ -153,7 +153,7 @@ def check_recursive_query(context: Context, node: Node) -> None:
         has_more = later in {"FLOAT", "DOUBLE"} or digits_of(later)[1] > digits_of(start)[1]
         if has_more and context.kind(first) in {"int", "decimal"}:
             hint = "cast the column in both parts to one type, such as numeric(38, 6) or float8"
-            raise unsupported("a recursive query whose steps add decimals", hint)
+            raise unsupported_error("a recursive query whose steps add decimals", hint)
 
 
 def format_result(context: Context) -> None:
@@ -168,5 +168,5 @@ def format_result(context: Context) -> None:
                 name_of(key) == name_of(item) or literal_of(key, "INTEGER") == str(index + 1)
                 for key in sort_keys(query)
             ):
-                raise unsupported("sorting by a column that is a row", "sort by its fields")
+                raise unsupported_error("sorting by a column that is a row", "sort by its fields")
             query["select_list"][index] = format_as_text(context, bare) | name

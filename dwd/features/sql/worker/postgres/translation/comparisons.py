@@ -6,7 +6,7 @@ from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import arguments, function_name, walk_nodes
-from dwd.features.sql.worker.postgres.translation.context import Context, Rules, unsupported
+from dwd.features.sql.worker.postgres.translation.context import Context, Rules, unsupported_error
 from dwd.features.sql.worker.postgres.translation.literals import coerce_operands
 from dwd.features.sql.worker.postgres.translation.macros import as_numeric
 from dwd.features.sql.worker.postgres.translation.rounding import is_numeric, round_digits
@@ -62,7 +62,7 @@ def require_sortable(context: Context, keys: list[Node]) -> None:
     """Rejects JSON sort keys. DuckDB would sort them as text, putting 10 before 9."""
     origins = map(context.scopes.definition, keys)
     if any(origin.get("postgres_kind") in {"json", "jsonb"} or _is_cast_to_json(origin) for origin in origins):
-        raise unsupported("sorting JSON, or comparing it by size,", "use ->>, as in (j ->> 'price')::numeric")
+        raise unsupported_error("sorting JSON, or comparing it by size,", "use ->>, as in (j ->> 'price')::numeric")
 
 
 def _is_cast_to_json(node: Node) -> bool:

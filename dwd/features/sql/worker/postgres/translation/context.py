@@ -130,7 +130,7 @@ class Context(TypedTree):
     def required_text(self, node: Node, what: str) -> str | None:
         """Returns a constant string's value, or None for NULL. Rejects strings that are computed from rows."""
         if (text := self.constant_text(node)) is None and not self.is_null(node):
-            raise unsupported(f"a computed {what}", "write it as a literal, or send it as a parameter")
+            raise unsupported_error(f"a computed {what}", "write it as a literal, or send it as a parameter")
         return text
 
     def make_string(self, text: str | None, origin: Node) -> Node:
@@ -216,5 +216,5 @@ def as_kind(kind: str, node: Node) -> Node:
     return node | {"postgres_kind": kind}
 
 
-def unsupported(what: str, hint: str) -> DwError:
+def unsupported_error(what: str, hint: str) -> DwError:
     return Failure.NOT_SUPPORTED.error(f"{what} is not supported on the PostgreSQL port", hint=hint)

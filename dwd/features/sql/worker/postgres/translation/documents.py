@@ -10,11 +10,17 @@ from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import function_name
-from dwd.features.sql.worker.postgres.translation.context import Context, Rules, as_kind, template_rule, unsupported
+from dwd.features.sql.worker.postgres.translation.context import (
+    Context,
+    Rules,
+    as_kind,
+    template_rule,
+    unsupported_error,
+)
 from dwd.features.sql.worker.postgres.translation.json_numbers import (
+    expand_exponent,
     quote_json_numbers,
     unquote_json_numbers,
-    without_exponent,
 )
 from dwd.features.sql.worker.postgres.translation.literals import coerce_untyped
 from dwd.features.sql.worker.postgres.translation.text_forms import (
@@ -63,7 +69,7 @@ def normalize_jsonb(context: Context, node: Node) -> Node:
 
 
 def _format_jsonb(document: Node) -> Node:
-    number = without_exponent(fill('"#token"[8:-2]'))
+    number = expand_exponent(fill('"#token"[8:-2]'))
     with_lengths = join_texts(fill(_WITH_LENGTHS, quote_json_numbers(document), number), constant(""))
     return fill(_SPACED, fill(_UNSIGNED_ZEROS, unquote_json_numbers(fill(_SORTED, with_lengths))))
 
@@ -149,7 +155,7 @@ def _unnest_elements(context: Context, document: Node) -> Node:
 
 def _concatenate(context: Context, *given: Node) -> Node:
     if all(context.is_untyped(operand) or context.kind(operand) == "jsonb" for operand in given):
-        raise unsupported("|| on jsonb", "json_merge_patch() merges objects")
+        raise unsupported_error("|| on jsonb", "json_merge_patch() merges objects")
     return fill("$1 || $2", *(format_as_text(context, operand) for operand in given))
 
 

@@ -27,7 +27,7 @@ _SHIFTED: LiteralString = r"""regexp_replace(regexp_extract($1, '^-') || '0' || 
     || '.' || repeat('0', -$3) || $2[greatest($3, 0) + 1:], '^(-?)0*(\d+(?:\.\d+)?)\.?$', '\1\2')"""
 
 
-def without_exponent(number: Node) -> Node:
+def expand_exponent(number: Node) -> Node:
     """Writes the text of a number as `jsonb` does. An exponent of more than three digits is an error."""
     return fill(_SHIFTED, number, fill(_DIGITS, number), fill(_POINT, number))
 

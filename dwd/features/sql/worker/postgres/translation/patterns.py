@@ -9,7 +9,7 @@ from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import function_name, walk_nodes
-from dwd.features.sql.worker.postgres.translation.context import Context, Rules, unsupported
+from dwd.features.sql.worker.postgres.translation.context import Context, Rules, unsupported_error
 from dwd.features.sql.worker.syntax.expressions import call, constant, evaluate_once, fill
 
 _PIECE = re.compile(r"\\.|\[\^?+\]?+(?>\[:\w+:\]|\\.|[^\]])*+\]?|\(\?:?|.", re.DOTALL)
@@ -84,7 +84,7 @@ def _convert_operands(
     # PostgreSQL takes the longest alternative, and RE2 the first.
     pieces = _PIECE.findall(_WORDS.sub(lambda part: "|".join(sorted(part[0].split("|"), key=len, reverse=True)), text))
     if {r"\b", r"\B"} & set(pieces):
-        raise unsupported(r"\b or \B in a regular expression", r"PostgreSQL writes word boundaries as \y and \Y")
+        raise unsupported_error(r"\b or \B in a regular expression", r"PostgreSQL writes word boundaries as \y and \Y")
     if any(part in {r"\y", r"\Y"} or (part.startswith("[^") and r"\W" in part) for part in pieces):
         subject = fill(_ONLY_ASCII, subject, constant(r"\y"))
     return (
@@ -172,7 +172,7 @@ def _refuse_skipped_groups(pattern: str) -> None:
         elif piece == "|":
             groups[-1].add("chooses")
         elif "skips" in inner and piece[0] in "*+{":
-            raise unsupported("an optional group inside a repeated group", "write the inner one as (?:...)")
+            raise unsupported_error("an optional group inside a repeated group", "write the inner one as (?:...)")
         elif inner & {"captures", "nests"} and piece.startswith(("?", "*", "{0")):
             groups[-1].add("skips")
 
@@ -267,7 +267,7 @@ def _repeat(group: list[str], quantifier: str, too_long: list[str]) -> list[str]
 def _take_bounded(sequences: Iterable[str]) -> list[str]:
     if len(taken := list(islice(sequences, SEQUENCES_MAX + 1))) > SEQUENCES_MAX:
         what = f"extracting by more than {SEQUENCES_MAX} combinations of alternatives and repeated groups"
-        raise unsupported(what, "repeat a class such as [a-z.], end the pattern with $, or use several patterns")
+        raise unsupported_error(what, "repeat a class such as [a-z.], end the pattern with $, or use several patterns")
     return taken
 
 

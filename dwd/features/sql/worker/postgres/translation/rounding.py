@@ -172,7 +172,7 @@ def _round_untraced_sources(context: Context, query: Node) -> None:
     }
     for table in tables_of(query["from_table"]):
         source = table.get("source", table)
-        named = scope.with_query(source).get("value", {})
+        named = scope.find_with_query(source).get("value", {})
         if inner := named.get("query_node") or source.get("subquery", {}).get("node"):
             is_renamed = source.get("column_name_alias") or named.get("aliases")
             first = first_select(inner)

@@ -34,7 +34,7 @@ def expand_stars(context: Context, query: Node) -> None:
     renames = query["scope"] == first_select(context.tree)["scope"] and _may_repeat_names(context, query)
     merges = _merges_keys(query["from_table"])
     has_numerics = context.may_have_numerics and any(
-        "subquery" in table or scope.with_query(table) for table in tables_of(scope.source)
+        "subquery" in table or scope.find_with_query(table) for table in tables_of(scope.source)
     )
     for index, item in reversed(list(enumerate(items))) if renames or merges or has_numerics else ():
         columns = _expand_star(context, scope, item)
@@ -99,7 +99,7 @@ def _expand_source(context: Context, scope: Scope, source: Node) -> list[_Column
         return _expand_join(context, scope, source)
     table = alias_of(source)
     own = list(context.columns(scope, scope.source or source, table) if table else context.columns(scope, source))
-    named = scope.with_query(source).get("value", {})
+    named = scope.find_with_query(source).get("value", {})
     query = named.get("query_node") or source.get("subquery", {}).get("node")
     has_aliases = source.get("column_name_alias") or named.get("aliases")
     names = _expand_names(context, first_select(query)) if query and not has_aliases else own

@@ -10,7 +10,7 @@ from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import function_name
 from dwd.features.sql.postgres.core.types import type_of
-from dwd.features.sql.worker.postgres.translation.context import Context, Rules, template_rule, unsupported
+from dwd.features.sql.worker.postgres.translation.context import Context, Rules, template_rule, unsupported_error
 from dwd.features.sql.worker.postgres.translation.literals import coerce_untyped
 from dwd.features.sql.worker.postgres.translation.text_forms import as_text, format_as_text, join_texts
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill, literal_of
@@ -51,7 +51,7 @@ def _translate_substring(context: Context, text: Node, *bounds: Node) -> Node | 
     if all((literal_of(bound, "INTEGER") or "").isdigit() for bound in bounds):
         return None
     if bounds[1:] and function_name(context.node) == "substring" and all(map(context.is_untyped, bounds)):
-        raise unsupported("substring() with a pattern and an escape", "cast positions to int, or call substr()")
+        raise unsupported_error("substring() with a pattern and an escape", "cast positions to int, or call substr()")
     sql: LiteralString = """CASE WHEN $3 < 0 THEN error('the length of a substring is negative')
         WHEN $2 < 1 AND $3 >= 0 THEN left($1, greatest($2 + $3 - 1, 0)) ELSE substring($1, $2, $3) END"""
     numbers = (fill("$1::BIGINT", bound) if "identifier" in bound else bound for bound in bounds)
@@ -99,7 +99,7 @@ def _translate_codec(context: Context, value: Node, codec: Node) -> Node | None:
         )
     if name == "decode" and context.kind(value) == "bytea":
         return None
-    raise unsupported(f"the encoding {text[:40]!r}", "use hex or base64 for bytes, and UTF8 for text")
+    raise unsupported_error(f"the encoding {text[:40]!r}", "use hex or base64 for bytes, and UTF8 for text")
 
 
 def _translate_sha256(context: Context, value: Node) -> Node | None:

@@ -8,7 +8,7 @@ from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import function_name
-from dwd.features.sql.worker.postgres.translation.context import Context, Rules, as_kind, unsupported
+from dwd.features.sql.worker.postgres.translation.context import Context, Rules, as_kind, unsupported_error
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill
 
 _OFFSET = re.compile(r"(?:UTC|GMT)?([+-]?)(\d\d?)(?::(\d\d))?")
@@ -80,7 +80,7 @@ def minutes_east(zone: str) -> int | None:
     if name in _HOURS_EAST:
         return _HOURS_EAST[name] * 60
     if re.fullmatch(r"(?!UTC|GMT)[A-Z]{3}|\w*[+-]\d.*", name):
-        raise unsupported(f"the time zone {name[:40]!r}", "use a full name, such as Europe/Berlin")
+        raise unsupported_error(f"the time zone {name[:40]!r}", "use a full name, such as Europe/Berlin")
     return None
 
 
@@ -119,7 +119,7 @@ def _parse_datetime(context: Context, value: Node, form: Node) -> Node:
     text = context.required_text(form, "format")
     codes = text and _FIELD.sub(_to_strftime, text)
     if codes and ("%Y" not in codes or re.search("%[GVu]", codes)):
-        raise unsupported("reading a date without YYYY, or with ISO weeks,", "use strptime()")
+        raise unsupported_error("reading a date without YYYY, or with ISO weeks,", "use strptime()")
     if codes and "%I" in codes and "%p" not in codes:  # PostgreSQL reads the hour 12 as midnight
         value, codes = fill("$1 || ' AM'", value), f"{codes} %p"
     target = "DATE" if function_name(context.node) == "to_date" else "TIMESTAMPTZ"
@@ -131,7 +131,7 @@ def _to_strftime(match: re.Match[str]) -> str:
         return plain.replace("%", "%%")
     if code := _CODES.get((match[2] or "").upper()):
         return code
-    raise unsupported(f"the format {match.string[match.start() :][:20]!r}", "use strftime() or strptime()")
+    raise unsupported_error(f"the format {match.string[match.start() :][:20]!r}", "use strftime() or strptime()")
 
 
 RULES: Rules = {

@@ -26,7 +26,7 @@ from dwd.features.sql.worker.postgres.translation import (
     strings,
     times,
 )
-from dwd.features.sql.worker.postgres.translation.casts import narrow_beside_real, translate_cast
+from dwd.features.sql.worker.postgres.translation.casts import cast_numerics_to_real, translate_cast
 from dwd.features.sql.worker.postgres.translation.columns import (
     ColumnNames,
     check_recursive_query,
@@ -117,7 +117,7 @@ def _translate(context: Context, node: Node) -> None:
             context, with_referenced_items(first_select(node) if "setop_type" in node else node, sorted_by)
         )
     if "class" in node:
-        narrow_beside_real(context, node)
+        cast_numerics_to_real(context, node)
         round_operands(context, node)
         if any(map(context.is_jsonb, branches(node))):
             node["postgres_kind"] = "jsonb"
