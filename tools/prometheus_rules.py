@@ -89,11 +89,13 @@ def _recordings(condition: Anomaly, record: str) -> dict[str, str]:
     """Prometheus has no median over seasons. So each season is labelled, and the quantile is taken across them."""
     seen, expected, residual = (f"{record}:{part}" for part in ("seen", "expected", "residual"))
     seasons = " or ".join(
-        f'label_replace({seen} offset {format_promql_duration(back * condition.season_seconds)}, "season", "{back}", "", "")'
+        f"label_replace({seen} offset {format_promql_duration(back * condition.season_seconds)}, "
+        f'"season", "{back}", "", "")'
         for back in range(1, condition.seasons + 1)
     )
     enough = f"count without (season) ({seasons}) >= {anomaly.SEASONS_MIN}"
-    past = f"abs({residual})[{format_promql_duration(condition.span.seconds)}:{format_promql_duration(condition.span.step)}]"
+    subquery_range = f"{format_promql_duration(condition.span.seconds)}:{format_promql_duration(condition.span.step)}"
+    past = f"abs({residual})[{subquery_range}]"
     usual = f"{anomaly.TO_DEVIATION} * quantile_over_time(0.5, {past})"
     floor = f"{anomaly.SPREAD_SHARE_MIN} * abs({expected})"
     spread = f"clamp_min({usual} > {floor} or {floor}, {_number(condition.spread_min)})"

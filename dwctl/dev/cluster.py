@@ -1,4 +1,4 @@
-"""Starts a development cluster. Every step is idempotent, so an interrupted `start_cluster` can be rerun."""
+"""Starts a development cluster. Every step is idempotent, so an interrupted `up` can be rerun."""
 
 from __future__ import annotations
 

@@ -181,7 +181,8 @@ def list_operator_warnings(rows: Iterable[OperatorRow], now_ms: int) -> list[str
         seconds_left = (row.expires_unix_ms - now_ms) / 1000
         if seconds_left > 0:
             lines.append(
-                f"operator {row.name}: certificate expires in {format_time_left(seconds_left)}; any dwctl command renews it"
+                f"operator {row.name}: certificate expires in {format_time_left(seconds_left)}; "
+                "any dwctl command renews it"
             )
         elif -seconds_left < WARN.total_seconds():
             lines.append(f"operator {row.name}: certificate has expired; revoke it or issue a new one")

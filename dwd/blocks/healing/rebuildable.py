@@ -43,7 +43,10 @@ class RebuildChecker:
         """When each check failed last, and the pause before the next one."""
 
     async def can_rebuild(self, absent: Set[DeviceId]) -> bool:
-        """Returns whether the data on the `absent` devices can be rebuilt. Raises what `RebuildCheck.can_rebuild_all` raises."""
+        """Returns whether the data on the `absent` devices can be rebuilt.
+
+        Raises what `RebuildCheck.can_rebuild_all` raises.
+        """
         devices, now = dict(self._topology.devices()), self._clock.monotonic()
         if devices != self._devices:
             self._devices, self._failed = devices, {}

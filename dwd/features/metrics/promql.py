@@ -31,7 +31,12 @@ def to_promql(query: Query, *, where: Sequence[Matcher] = (), by: Sequence[str] 
     instrument = find_metric(query.metric)
     name, labels = prometheus_name(instrument), (*by, *query.by)
     braces = _format_matchers((*where, *query.where))
-    ranged = f"{braces}[{format_promql_duration(query.window_seconds) if query.window_seconds else window or format_promql_duration(NOW.step)}]"
+    duration = (
+        format_promql_duration(query.window_seconds)
+        if query.window_seconds
+        else window or format_promql_duration(NOW.step)
+    )
+    ranged = f"{braces}[{duration}]"
     if query.read is Read.VALUE:
         return _format_aggregation(_COMBINE[query.combine], labels, name + braces)
     if isinstance(instrument, metrics.Histogram):

@@ -55,9 +55,9 @@ def upgrade(tx: Tx) -> None:
 def find_outcome(tx: Tx, once: Once, at: At) -> Outcome | None:
     """Returns the request's earlier outcome. On None, the caller applies the command and then calls `store_outcome`.
 
-    An earlier success is returned as Conflict meta.answered_before, from which `extract_earlier_receipt` extracts the receipt. It is
-    an error because the retry changed nothing, so the object does not use the blocks that the retry uploaded. Conflict
-    objects.idempotency_key_reused means that the key belongs to another request.
+    An earlier success is returned as Conflict meta.answered_before, from which `extract_earlier_receipt` extracts the
+    receipt. It is an error because the retry changed nothing, so the object does not use the blocks that the retry
+    uploaded. Conflict objects.idempotency_key_reused means that the key belongs to another request.
     """
     row = tx.row("SELECT request, answered_ms, outcome FROM answered WHERE key = ?", (once.key,))
     if row is None or row[1] <= stamp_ms(at.stamp) - KEPT_MS:

@@ -51,7 +51,10 @@ class Mirrors:
         return True
 
     def finish(self, child: GroupId) -> Path:
-        """Completes an up-to-date copy and returns its path. The caller owns the file. Raises as `copy_next_pages` does."""
+        """Completes an up-to-date copy and returns its path. The caller owns the file.
+
+        Raises as `copy_next_pages` does.
+        """
         backup = self._ensure_backup(child)
         with translate_db_errors("copying the database"):
             backup.step()

@@ -1,7 +1,8 @@
 """Chooses which groups a session keeps when its token is too small for all of them.
 
 Invariant: each condition on `jwt:groups` gives the same result for the kept groups as for the full list. The session
-lists the conditions for which this was verified. Any other such condition denies the request (`Condition.is_satisfied`).
+lists the conditions for which this was verified. Any other such condition denies the request
+(`Condition.is_satisfied`).
 """
 
 from __future__ import annotations

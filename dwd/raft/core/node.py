@@ -136,9 +136,9 @@ class Node:
     def transfer_leadership(self, target: ReplicaId | None) -> None:
         """Transfers leadership to `target`, or to the voter that can take over soonest, after catching it up.
 
-        The transfer is aborted after the minimum election timeout, and `transfer_target` returns to 0. Naming this replica
-        aborts it immediately. Raises NotLeader, NotFound, Conflict (another transfer is running) or SafetyRefused (no
-        eligible, reachable target).
+        The transfer is aborted after the minimum election timeout, and `transfer_target` returns to 0. Naming this
+        replica aborts it immediately. Raises NotLeader, NotFound, Conflict (another transfer is running) or
+        SafetyRefused (no eligible, reachable target).
         """
         transfer.begin(self._state, target)
         check(self._state)

@@ -102,7 +102,8 @@ class Opened:
         self._sink.table(table("backups", ("backup", "policy", "as of", "versions", "size"), rows), document)
         for span in windows:
             self._sink.note(
-                f"{span.policy}: any time from {format_stamp_time(span.first)} to {format_stamp_time(span.last)} can be restored"
+                f"{span.policy}: any time from {format_stamp_time(span.first)} "
+                f"to {format_stamp_time(span.last)} can be restored"
             )
         return damage
 

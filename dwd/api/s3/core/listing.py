@@ -182,7 +182,8 @@ def _render_object(info: ObjectInfo, text: Callable[[str], str], extra_xml: str,
     return (
         f"<Contents><Key>{text(info.key)}</Key><LastModified>{iso_date(info.modified_unix_ms)}</LastModified>"
         f"{etag_element(info.etag)}{algorithm}<Size>{info.size}</Size>{extra_xml}"
-        f"{class_element(info.headers.storage_class)}{render_restore_status(info.headers) if restores else ''}</Contents>"
+        f"{class_element(info.headers.storage_class)}"
+        f"{render_restore_status(info.headers) if restores else ''}</Contents>"
     )
 
 

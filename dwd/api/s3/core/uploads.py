@@ -186,7 +186,8 @@ def uploads_document(bucket: str, query: UploadsQuery, page: UploadPage) -> Work
         content += _render_next_markers(page, escape_name)
     content += yield from collect_rows(
         f"<Upload><Key>{escape_name(upload.key)}</Key><UploadId>{escape(upload.upload_id)}</UploadId>"
-        f"{render_owner(upload.initiator, 'Initiator')}{render_owner(upload.owner)}{class_element(upload.storage_class)}"
+        f"{render_owner(upload.initiator, 'Initiator')}{render_owner(upload.owner)}"
+        f"{class_element(upload.storage_class)}"
         f"<Initiated>{iso_date(upload.initiated_unix_ms)}</Initiated>{_render_checksum(upload)}</Upload>"
         for upload in page.uploads
     )

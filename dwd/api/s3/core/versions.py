@@ -150,5 +150,6 @@ def _render_version(entry: VersionInfo, escape_name: Callable[[str], str], extra
         return f"<DeleteMarker>{shared}{extra_xml}</DeleteMarker>"
     return (
         f"<Version>{shared}{etag_element(info.etag)}<Size>{info.size}</Size>{extra_xml}"
-        f"{class_element(info.headers.storage_class)}{render_restore_status(info.headers) if restores else ''}</Version>"
+        f"{class_element(info.headers.storage_class)}"
+        f"{render_restore_status(info.headers) if restores else ''}</Version>"
     )
