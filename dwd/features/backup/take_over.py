@@ -69,8 +69,10 @@ class TakeOverKind:
                 raise SafetyRefused("restore.original_runs", warnings[-1], hint=hint)
         lines = (
             f"become the writer of repository {repo} (under its original name) and of the other restored repositories",
-            "restore remotes, lifecycle rules, notifications and access logs "
-            f"as of {format_stamp_time(restored.recovered)}",
+            (
+                "restore remotes, lifecycle rules, notifications and access logs "
+                f"as of {format_stamp_time(restored.recovered)}"
+            ),
             f"run each backup policy, and resume what is paused: {held}",
         )
         return JobPlan(

@@ -74,8 +74,10 @@ async def plan_restore(source: Source) -> JobPlan:
         message = f"nothing to restore in {_format_scope(spec.scope)} as of {format_stamp_time(view.stamp)}"
         raise NotFound("restore.not_in_backup", message, hint="specify an earlier time with --at")
     estimates = (
-        f"state as of {format_stamp_time(view.stamp)}, "
-        f"from backup {view.manifest.id} of {_format_scope(view.manifest.scope)}",
+        (
+            f"state as of {format_stamp_time(view.stamp)}, "
+            f"from backup {view.manifest.id} of {_format_scope(view.manifest.scope)}"
+        ),
         f"buckets to create: {new_buckets:,}",
         *_describe_survey(spec, survey),
         *await _estimate_duration(source, survey),

@@ -66,9 +66,8 @@ def check_strong_write(shard: Shard, command: ShardCommand) -> ShardCommand:
         if not isinstance(command, CloseConflict):
             raise strong_changing_error(command.bucket)
         if command.keep is not Keep.CURRENT:
-            raise strong_unsupported_error(
-                command.bucket, "bringing back the loser of an earlier conflict"
-            )  # stored text
+            operation = "bringing back the loser of an earlier conflict"  # stored text
+            raise strong_unsupported_error(command.bucket, operation)
     return command
 
 
