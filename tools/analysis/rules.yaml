@@ -2,7 +2,7 @@
 rules:
   # It looks at one function at a time. tools/sql_rule follows names through the whole source.
   - id: sql-from-values
-    message: A value becomes part of an SQL statement. Bind it as a parameter, or quote a name with identifier().
+    message: A value becomes part of an SQL statement. Bind it as a parameter, or quote a name with quote_identifier().
     severity: ERROR
     languages: [python]
     mode: taint
@@ -16,7 +16,7 @@ rules:
           - metavariable-regex: {metavariable: $GIVEN, regex: ^(?!self$|cls$)}
           - focus-metavariable: $GIVEN
     pattern-sanitizers:
-      - pattern: dwd.base.sql_text.identifier(...)
+      - pattern: dwd.base.sql_text.quote_identifier(...)
       - pattern: dwd.base.sql_text.placeholders(...)
       - pattern: len(...)
       - patterns:
@@ -24,7 +24,7 @@ rules:
           - focus-metavariable: $CONDITION
       - patterns: # these choose among literals, and are declared to
           - pattern: $CHOOSE(...)
-          - metavariable-regex: {metavariable: $CHOOSE, regex: '(.*\.)?(own_rows_sql|table_of|kinds_condition|schema_of|_buckets)$'}
+          - metavariable-regex: {metavariable: $CHOOSE, regex: '(.*\.)?(own_rows_sql|table_of|kinds_condition|schema_of|_bucket_select_sql)$'}
     pattern-propagators:
       - {pattern: $PIECES.append($PIECE), from: $PIECE, to: $PIECES}
       - {pattern: $PIECES.extend($PIECE), from: $PIECE, to: $PIECES}

@@ -42,7 +42,7 @@ def breaches(files: Mapping[str, str]) -> list[str]:
             rule.learn(module_name(path))
     callers = re.compile(rf"\b({'|'.join(rule.declaring - _OF_CONNECTIONS) or 'LiteralString'})\b")
     found = {
-        (path, line): f"{path}:{line}: SQL is built from `{value}`: bind it, or quote it with identifier()"
+        (path, line): f"{path}:{line}: SQL is built from `{value}`: bind it, or quote it with quote_identifier()"
         for path, text in files.items()
         if _WORTH_PARSING.search(text) or callers.search(text)
         for line, value in rule.values(module_name(path))

@@ -13,7 +13,7 @@ from tools.sql_rule.names import Function, Placed, Program, Scope
 
 TRUSTED = frozenset(
     {
-        "dwd.base.sql_text.identifier",
+        "dwd.base.sql_text.quote_identifier",
         "dwd.base.sql_text.placeholders",
         "dwd.meta.store.database.schema_of",  # reads the .sql files of our own package
     }

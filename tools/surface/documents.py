@@ -19,7 +19,10 @@ from tools.surface.commands import verbs
 from tools.surface.sources import Sources
 
 PRINTERS = {"value": 0, "table": 1, "page": 2}
-"""The methods of dwctl's output, with the position of the document among their arguments. dwd calls `say`."""
+"""The methods of dwctl's output, with the position of the document among their arguments.
+
+dwd calls `print_line`, which earlier releases name `say`.
+"""
 CALLS_DEEP = 5
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 
@@ -81,7 +84,7 @@ def _printed_by(call: ast.Call) -> ast.expr | None:
     match call:
         case ast.Call(func=ast.Attribute(attr=name), args=args) if name in PRINTERS and len(args) > 1:
             return args[PRINTERS[name]] if len(args) > PRINTERS[name] else None
-        case ast.Call(func=ast.Name(id="say"), args=[text]):
+        case ast.Call(func=ast.Name(id="print_line" | "say"), args=[text]):
             return text
     return None
 

@@ -28,7 +28,7 @@ class Place(Enum):
     CLUSTER_SETTINGS = ("dwd.api.plugins.registry:CATALOGUE", "dwd.admin.settings.catalogue:CATALOGUE")
     S3_OPERATIONS = ("dwd.gateway.core.routing:Operation",)
     REST_OPERATION = ("dwd.rest.core.operations:Operation",)
-    PROBES = ("dwd.rest.probes:probes",)
+    PROBES = ("dwd.api.rest.probes:build_probe_endpoints", "dwd.rest.probes:probes")
     REGION_PROBES = ("dwd.rest.probes:region_probes",)
     INSTRUMENTS = ("dwd.observability.metrics:instruments",)
     PROMETHEUS_NAME = ("dwd.observability.naming:prometheus_name",)

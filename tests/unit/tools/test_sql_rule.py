@@ -29,7 +29,7 @@ class Walk:
 }
 HEAD = """
 from dwd import other
-from dwd.base.sql_text import identifier, placeholders
+from dwd.base.sql_text import placeholders, quote_identifier
 from dwd.other import CHOSEN, COLUMNS, Walk, fetch
 def planted(db, value, walk: Walk, left: Tx, unknown):
 """
@@ -67,7 +67,7 @@ def test_the_cases_of_semgrep_are_found_and_no_others() -> None:
         "db.execute(', '.join(map(str, value)))",
         "db.execute('select 1' if walk else value)",
         "db.execute(db.execute('select text').fetchone()[0])",
-        "db.execute(f'select {identifier(value)}, {value}')",
+        "db.execute(f'select {quote_identifier(value)}, {value}')",
         "left.run(value)",
         "SQLExpression(value)",
         "unknown.relation.filter(f'a = {value}')",
@@ -81,7 +81,7 @@ def test_the_cases_of_semgrep_are_found_and_no_others() -> None:
         "text = 'select 1'\ndef inner():\n    nonlocal text\n    text = value\ndb.execute(text)",
         "with open(value) as text: db.execute(text.read())",
         "text = 'select 1'\nmatch value:\n    case [text]: pass\ndb.execute(text)",
-        "identifier = str\ndb.execute(identifier(value))",
+        "quote_identifier = str\ndb.execute(quote_identifier(value))",
         "class A:\n    text = ''\n    def a(self, b): self.text = b\n    def c(self): db.execute(self.text)",
         "fetch(db, value)",
         "other.fetch(db, text=value)",
@@ -105,7 +105,7 @@ def test_a_planted_value_is_found(body: str) -> None:
     "body",
     [
         "db.execute(f'SELECT {COLUMNS}, {other.COLUMNS} FROM {walk.table} WHERE {other.condition(value)}', value)",
-        "db.execute(f'SELECT {\", \".join(map(identifier, value))} WHERE a IN ({placeholders(len(value))})')",
+        "db.execute(f'SELECT {\", \".join(map(quote_identifier, value))} WHERE a IN ({placeholders(len(value))})')",
         "db.execute('SELECT 1 WHERE ' + ' OR '.join(['a = ?'] * value))",
         "db.execute({'a': 'SELECT 1', 'b': 'SELECT 2'}[value])",
         "text = 'SELECT 1 WHERE 1'\nfor name, one in (('a', value), ('b', value)): text += f' AND {name} = ?'",
