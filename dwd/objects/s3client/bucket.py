@@ -252,14 +252,14 @@ class HttpBucket:
         if current is None or current.etag != etag or current.headers.tags:
             return
         try:
-            _ = await self.executor.execute(build_xml_request("PUT", key, "tagging", answers.encode_tagging(tags)))
+            _ = await self.executor.send_command(build_xml_request("PUT", key, "tagging", answers.encode_tagging(tags)))
         except DwError as error:
             if error.code != "remote.not_offered":
                 raise
 
     async def abort_upload(self, key: str, upload: str) -> None:
         try:
-            _ = await self.executor.execute(Request(method="DELETE", key=key, query=(("uploadId", upload),)))
+            _ = await self.executor.send_command(Request(method="DELETE", key=key, query=(("uploadId", upload),)))
         except NotFound as error:
             if error.code != "remote.no_such_upload":
                 raise
@@ -284,7 +284,7 @@ class HttpBucket:
         version_query = (("versionId", version),) if version else ()
         request = build_xml_request("PUT", key, "retention", answers.encode_retention(until_unix_ms))
         try:
-            _ = await self.executor.execute(replace(request, query=(*request.query, *version_query)))
+            _ = await self.executor.send_command(replace(request, query=(*request.query, *version_query)))
         except DwError as error:
             if error.retryable or isinstance(error, NotFound):
                 raise
@@ -295,7 +295,7 @@ class HttpBucket:
     async def set_legal_hold(self, key: str, *, held: bool) -> None:
         """Sets or lifts the legal hold on the current version."""
         request = build_xml_request("PUT", key, "legal-hold", answers.encode_legal_hold(held=held))
-        _ = await self.executor.execute(request)
+        _ = await self.executor.send_command(request)
 
     @asynccontextmanager
     async def _enforce_precondition(

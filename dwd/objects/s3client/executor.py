@@ -85,7 +85,7 @@ class RequestExecutor:
 
         return await self.insist(attempt)
 
-    async def execute(self, request: Request) -> Answer:
+    async def send_command(self, request: Request) -> Answer:
         """Sends a request that expects an empty response. Raises Corrupt if there is a body, such as a login page."""
         return _require_empty_body(await self.ask(request))
 
@@ -94,7 +94,7 @@ class RequestExecutor:
         return await self.insist(lambda: self._send_signed(request))
 
     async def send(self, request: Request, body: AsyncIterator[Buffer]) -> Answer:
-        """Works like `execute`, but sends a streaming body and does not retry."""
+        """Works like `send_command`, but sends a streaming body and does not retry."""
         return _require_empty_body(await self._read(await self._send_signed(request, body)))
 
     async def pause(self, failures: int) -> None:

@@ -125,18 +125,20 @@ class _Probe:
         return _Outcome.DONE
 
     async def _write(self, request: Request) -> None:
-        if version := (await self._executor.execute(request)).headers.get("x-amz-version-id"):
+        if version := (await self._executor.send_command(request)).headers.get("x-amz-version-id"):
             self._versions.append(version)
 
     async def _delete(self) -> None:
         """Deletes the test object by version id, or else by key. Retention or a missing permission may prevent both."""
         with suppress(DwError):
             for version in self._versions:
-                await self._executor.execute(Request(method="DELETE", key=self._key, query=(("versionId", version),)))
+                await self._executor.send_command(
+                    Request(method="DELETE", key=self._key, query=(("versionId", version),))
+                )
             if self._versions:
                 return
         with suppress(DwError):
-            await self._executor.execute(Request(method="DELETE", key=self._key))
+            await self._executor.send_command(Request(method="DELETE", key=self._key))
 
 
 def _build_put(key: str, conditions: Mapping[str, str]) -> Request:
