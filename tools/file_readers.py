@@ -56,7 +56,9 @@ def _reads(node: ast.AST) -> bool:
             return True
         case ast.Attribute(attr="O_RDONLY" | "load_cert_chain" | "FileText" | "FileBinaryRead"):
             return True
-        case ast.Call(func=ast.Attribute(attr="read_text" | "read_bytes"), args=[] | [ast.Constant()]):
+        case ast.Call(func=ast.Attribute(attr="read_text"), args=[] | [ast.Constant()]):
+            return True
+        case ast.Call(func=ast.Attribute(attr="read_bytes"), args=[]):
             return True
         case ast.Call(func=ast.Name(id="open"), args=[_, *rest]) | ast.Call(func=ast.Attribute(attr="open"), args=rest):
             modes = [*rest[:1], *(one.value for one in node.keywords if one.arg == "mode")]
