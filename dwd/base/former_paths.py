@@ -26,7 +26,7 @@ class FormerNameLoader(SourceFileLoader):
     def exec_module(self, module: ModuleType) -> None:
         super().exec_module(module)
         if module.__name__ in _list_modules_with_moved_names():
-            _offer_moved_names(module)
+            _offer_moved_names(module, module.__name__)
         for former, current in _list_renames(module.__name__):
             class_name, _, method = former.rpartition(".")
             if class_name:
@@ -68,6 +68,7 @@ class FormerPathFinder:
         former_names = {former: getattr(current, name) for former, name in _list_renames(module.__name__)}
         if any(vars(current).get(name, value) is not value for name, value in former_names.items()):
             vars(module).update(vars(current) | vars(module) | former_names)
+            _offer_moved_names(module, path)
             return
         vars(current).update(former_names)
         # `from package import name` looks for a module of that name last, and takes what stands in its place.
@@ -82,11 +83,14 @@ def current_path(name: str) -> str:
     return f"{current_path(package)}.{last}" if package else name
 
 
-def _offer_moved_names(module: ModuleType) -> None:
-    """Lets a module provide the names that have left it. Each is loaded when it is used."""
+def _offer_moved_names(module: ModuleType, origin: str) -> None:
+    """Lets a module provide the names that have left the module `origin`. Each is loaded when it is used."""
 
     def load_moved_name(name: str) -> object:
-        path, _, member = _table().get(f"{module.__name__}.{name}", "").partition(":")
+        if name == "__all__":  # without it, `import *` takes only the names in `vars(module)`
+            moved = (former.removeprefix(f"{origin}.") for former, row in _table().items() if ":" in row)
+            return sorted(key for key in {*vars(module), *moved} if key.isidentifier() and not key.startswith("_"))
+        path, _, member = _table().get(f"{origin}.{name}", "").partition(":")
         if not member:
             raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
         return getattr(import_module(path), member)

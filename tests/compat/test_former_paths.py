@@ -1,6 +1,7 @@
 """Every module path of a kept release still imports, and the tree itself uses none of the former ones."""
 
 import re
+import runpy
 import subprocess
 import sys
 from importlib import import_module
@@ -88,6 +89,26 @@ def test_name_that_left_a_module_is_still_found_there():
     former = import_module("dwd.node.blocks.devices")
     assert former.DeviceOpener is import_module("dwd.node.blocks.device_opener").DeviceOpener
     assert not hasattr(former, "Nothing")
+
+
+def import_star(module, tmp_path):
+    (tmp_path / "program.py").write_text(f"from {module} import *")
+    return runpy.run_path(str(tmp_path / "program.py"))
+
+
+def test_star_import_includes_moved_and_renamed_names(tmp_path):
+    names = import_star("dwd.features.upgrade.rollback", tmp_path)
+    assert {"RollbackKind", "is_raised", "FINALIZED"} <= names.keys()
+    assert not [name for name in names if re.match(r"_[^_]", name)]
+
+
+def test_star_import_of_a_copied_module_includes_its_own_former_names(tmp_path, monkeypatch):
+    row = "dwd.features.upgrade.rollback CHECK_SECONDS=UNCHECKED FormerKind=RollbackKind"
+    monkeypatch.setitem(_table(), "dwd.copied", row)
+    names = import_star("dwd.copied", tmp_path)
+    del sys.modules["dwd.copied"], sys.modules["dwd"].copied
+    assert names["CHECK_SECONDS"] == names["UNCHECKED"]
+    assert {"FormerKind", "FINALIZED"} <= names.keys()
 
 
 @pytest.mark.slow
