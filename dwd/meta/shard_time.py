@@ -21,6 +21,9 @@ _NO_CHANGE = TrimTombstones(before=Stamp(0), limit=1)
 
 
 async def read_shard_times(meta: MetaClient, groups: Iterable[GroupId], *, deadline: float) -> list[int]:
-    """Commits an entry in each shard and returns the entries' times in Unix ms. Later entries are never older."""
+    """Commits an entry in each shard, and returns the entries' times in Unix ms.
+
+    No later entry in the same shard has an earlier time.
+    """
     receipts = await map_concurrent(groups, lambda group: meta.shard(group, _NO_CHANGE, deadline=deadline))
     return [stamp_ms(receipt.stamp) for receipt in receipts]

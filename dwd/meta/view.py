@@ -169,7 +169,9 @@ class ControlView:
         return self._read(lambda reader: accounts.find(reader, AccountKind.BUCKET, name, identity)).notes
 
     def has_bucket_state(self, name: str, identity: int) -> bool:
-        """Returns whether this region has replication state for the bucket, even after deletion or a name clash."""
+        """Returns whether this region has replication state for the bucket, even if it was deleted or its name is
+        taken.
+        """
         return bool(self.replicated_bucket_state(name, identity).seen)
 
     def bucket_undeleted_at(self, name: str, identity: int) -> int:
@@ -338,8 +340,8 @@ class ControlView:
     def shard_ranges(self) -> tuple[ShardRange, ...]:
         """Returns each shard's key range.
 
-        Raises Unavailable until this replica has applied the cluster's initialization, as can happen just after a
-        restart.
+        Raises Unavailable if this replica has not yet applied the cluster's initialization. That can happen just after
+        a restart.
         """
         ranges = self.topology().shard_map.ranges
         if not ranges:

@@ -302,7 +302,10 @@ class JobRunner:
         await self._finish_job(job, final_state, failure)
 
     async def _decline_if_unfit(self, job: LeasedJob) -> bool:
-        """Declines a job that this node cannot run. It does so only once, so that a job that no node can run fails."""
+        """Declines a job that this node cannot run.
+
+        A job is declined only once. If no node can run the job, it must fail with its own error.
+        """
         if self.is_unfit is None or job.id in self._declined:
             return False
         with contextlib.suppress(DwError):  # the step meets that error too
