@@ -91,7 +91,8 @@ async def copy(
     acl: AclSpec | None = None,
     deadline: float,
 ) -> ObjectInfo:
-    """Copies an object. The source's checksum algorithm is the default; requesting a new one rewrites the data.
+    """Copies an object. The copy keeps the source's checksum algorithm by default. Computing a new checksum rewrites
+    the data.
 
     Raises NotFound objects.no_such_key, Conflict objects.precondition_failed or InvalidArgument objects.too_large. An
     invalid key also raises InvalidArgument.

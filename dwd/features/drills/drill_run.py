@@ -38,7 +38,10 @@ class Scenario(Protocol):
         ...
 
     async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
-        """Runs the drill once; it may be canceled at any point. Any error fails it. `scratch` is not started yet."""
+        """Runs the drill once, and may be canceled at any point.
+
+        Any error fails the drill. `scratch` is not started yet.
+        """
         ...
 
 

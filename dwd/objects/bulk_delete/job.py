@@ -81,7 +81,9 @@ class EmptyingKind:
             raise _build_locked_error(progress)
 
     async def verify(self, job: RunningJob) -> None:
-        """Reports what was deleted and what remains. After the last pass, only objects newer than the job remain."""
+        """Reports what was deleted and what remains. The last pass proved that all remaining objects are newer than the
+        job.
+        """
         listing = self._make_listing(job.arguments)
         row = (await self._meta.read(GetJob(job=job.id), deadline=listing.soon())).job
         bucket = await listing.bucket()

@@ -74,7 +74,10 @@ def stub_of(context: FeatureContext, node: NodeId, lane: ChannelKind = ChannelKi
 
 
 def neighbours(context: FeatureContext, most: int) -> list[NodeRow]:
-    """Returns up to `most` nodes that follow this one in a ring ordered by ID, which spreads the probes evenly."""
+    """Returns up to `most` nodes that follow this node in a ring ordered by ID.
+
+    Each node is therefore probed by as many nodes as it probes.
+    """
     topology = context.meta.view.topology_or_none()
     others = [row for row in (topology.nodes if topology else ()) if row.node != context.node]
     return sorted(others, key=lambda row: (row.node < context.node, row.node))[:most]

@@ -167,10 +167,10 @@ def period_result(spans: Sequence[StatePeriod], period: Period) -> PeriodResult:
 
 
 def exceptions_of(spans: Sequence[StatePeriod]) -> tuple[tuple[Lapse, ...], int]:
-    """Returns the periods in which a check was violated or not assessed, oldest first, and the number omitted. If there
-    are too many to list, violations have priority.
+    """Returns the periods in which a check was violated or not assessed, oldest first, and the number omitted.
 
-    Gaps are excluded, because a report lists them once for all checks.
+    If there are too many to list, violations are omitted last. Gaps are excluded, because a report lists them once for
+    all checks.
     """
     lapsed = [span for span in spans if span.state in _LAPSED and not span.gap]
     listed = sorted(lapsed, key=lambda span: (_RANK(span.state), span.from_ms))[-LISTED_MAX:]

@@ -85,7 +85,10 @@ def _proves_violation(change: Change, following: Change, spans: Sequence[StatePe
 
 
 def _skip_clock_skew(spans: Sequence[StatePeriod], logged: str) -> Sequence[StatePeriod]:
-    """Drops a short first span caused by clock skew: a new leader's clock can date an event before its entry."""
+    """Drops a short first span that is caused by clock skew.
+
+    If a new leader's clock is behind, an audit event is dated earlier than its entry in the check's history.
+    """
     is_late = len(spans) > 1 and _to_logged_state(spans[0]) != logged == _to_logged_state(spans[1])
     return spans[1:] if is_late and spans[0].to_ms - spans[0].from_ms < GAP_MS else spans
 
