@@ -50,7 +50,10 @@ class Chunk:
         return self.start + self.slots * self.step
 
     def put(self, at: int, sample: Sample) -> None:
-        """Stores a sample in the slot that contains the second `at`. Increases are added; gauge values replace."""
+        """Stores a sample in the slot that contains the second `at`.
+
+        An increase is added to the slot's value. A gauge's value replaces the slot's value.
+        """
         slot = (at - self.start) // self.step
         self.slots = max(self.slots, slot + 1)
         for labels, values in sample.items():

@@ -34,7 +34,8 @@ BUSY_SECONDS = 60.0
 QUIET_SECONDS = 3_600.0
 """The ages at which a batch is closed for sending.
 
-BURNING applies if it misses a target, BUSY if it has requests, and QUIET if it has only time without violations.
+BURNING applies to a batch that misses a target, and BUSY to a batch with requests. QUIET applies to a batch that has
+only time without violations.
 """
 BURNING_BATCHES_PER_SECOND = 20
 """The cluster-wide rate limit for batches that miss a target. Nodes of a larger cluster send less often."""

@@ -8,7 +8,7 @@ from dwd.base.frozen import frozen
 from dwd.base.units import HOUR_SECONDS, MINUTE_SECONDS
 
 WIDER = 3
-"""A network's limit is this many times an address's limit. The same holds for the cluster and a single key."""
+"""The ratio of a network's limit to an address's limit, and of the whole cluster's limit to one key's limit."""
 FAMILIAR_TIMES = 10
 """The limit is this many times higher in a known network, where failures are mostly client bugs."""
 

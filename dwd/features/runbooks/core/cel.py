@@ -26,7 +26,7 @@ from dwd.features.runbooks.core.yield_hook import YIELD_HOOK
 
 CHARACTERS_MAX = 1_000
 BACKSLASHES_MAX = 12
-"""Each backslash doubles the time that the library's regex takes on an unterminated string."""
+"""Limits backslashes, because each doubles the time that the library's regex takes on an unterminated string."""
 DEPTH_MAX = 130
 FUEL = 200_000
 ERROR_FUEL = 200

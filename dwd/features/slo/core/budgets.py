@@ -26,7 +26,10 @@ _HEARD_WINDOW = "6h"
 
 
 class Pair(NamedTuple):
-    """A long and a short window that must both exceed `rate`. The short window ends the alert soon after recovery."""
+    """A long and a short window. A budget is burning while both windows exceed `rate`.
+
+    The short window ends the alert soon after recovery.
+    """
 
     long: str
     short: str
@@ -56,7 +59,10 @@ class BudgetStatus:
     """The total budget. It is None for drills, whose budget is not measured in time."""
     burn: dict[str, float] = field(default_factory=dict)
     unmeasured_seconds: int = 0
-    """Time that no node has reported. It is set only for exposure (reduced redundancy), which all nodes count."""
+    """Time that no node has reported.
+
+    It is set only for exposure (reduced redundancy), which every running node counts.
+    """
 
     @property
     def attained(self) -> float | None:

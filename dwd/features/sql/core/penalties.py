@@ -1,9 +1,10 @@
-"""Delays the queries of callers who fail too often. Probing for injection takes thousands of failures; a typo, one.
+"""Delays the queries of callers who fail too often. Probing for injection takes thousands of failures, unlike a typo.
 
-Each failure adds to a score of its user and of its address, and scores fall with time. Above the allowed score,
-queries start one at a time, and the pause between them doubles with each further failure.
+Each failure adds to a score of its user and of its address, and scores fall with time. Above the allowed score, queries
+start one at a time, and the pause between them doubles with each further failure.
 
-Invariants: an address delays only users whose own score is above TYPOS, so an attacker's neighbors can make typos.
+Invariant: an address delays only users whose own score is above TYPOS. A user who shares an attacker's address is
+therefore not delayed for a typo.
 """
 
 from __future__ import annotations
