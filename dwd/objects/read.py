@@ -241,7 +241,7 @@ class Reader:
         return plain if whole else memoryview(plain)[self._range.start : self._range.end]
 
     async def _stream_blocks(self) -> AsyncGenerator[list[Buffer], None]:
-        """Yields spans, prefetching the next if memory allows. A single span is fetched without a separate task."""
+        """Yields spans, prefetching the next if memory allows. A read of only one span needs no separate task."""
         held = self._context.budgets.held
         if held.slow and len(self._answer.blocks) > 1:
             self._answer = replace(self._answer, blocks=held.share_blocks(self._answer.blocks))

@@ -1,6 +1,6 @@
 """Read-through: serves requests for a version that only another region has.
 
-A region reads through on a miss, if the bucket enables that. During its initial copy it always does, because an old
+A region reads through on a miss, if the bucket enables that. It always does during its initial copy, because an old
 version may have arrived before the delete marker that hides it.
 """
 

@@ -302,10 +302,7 @@ class JobRunner:
         await self._finish_job(job, final_state, failure)
 
     async def _decline_if_unfit(self, job: LeasedJob) -> bool:
-        """Declines a job that this node cannot run.
-
-        A job is declined only once. If no node can run the job, it must fail with its own error.
-        """
+        """Declines a job that this node cannot run, but only once: if no node can, the job fails with its own error."""
         if self.is_unfit is None or job.id in self._declined:
             return False
         with contextlib.suppress(DwError):  # the step meets that error too
