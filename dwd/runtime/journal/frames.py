@@ -32,7 +32,7 @@ from dwd.runtime.files import Buffer
 
 BATCH_ALIGNMENT = 512
 SECTOR_BYTES = 4096
-"""The physical sector size of most disks. The page cache writes at least this much, even to smaller sectors."""
+"""The physical sector size of most disks. The page cache writes no less, even to a disk with smaller sectors."""
 PADDING_KIND = 4
 """The frame kind for padding. All releases skip such a last frame, both in volumes and in the Raft log."""
 FRAME_BYTES_MAX = 6 * MIB
