@@ -172,7 +172,8 @@ class LineNormalizer:
 def reject_totals_row(
     blocks: Iterable[bytes], dialect: Dialect, path: str, notify: Callable[[str], None] | None = None
 ) -> Iterator[bytes]:
-    """Passes the blocks through. Raises sql.invalid_file if the last row holds totals, which a sum would count twice.
+    """Passes the blocks through, and raises sql.invalid_file if the last row holds the totals of the other rows. A sum
+    over the file would count those values twice.
 
     A row that is only named like a total gets a notice.
     """

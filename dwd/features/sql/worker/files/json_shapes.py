@@ -221,8 +221,9 @@ class Shape:
         return 0 if self.kind in {str, None} else 1 + sum(map(Shape._count_checks, parts))
 
     def _convert_whole(self, text: Expression) -> Expression:
-        """Lets DuckDB convert a whole nested value, and checks that no data was lost. The check treats 1.0 as equal to
-        1.
+        """Lets DuckDB convert a whole nested value, and checks that no data was lost.
+
+        The check treats 1.0 as equal to 1.
         """
         value = self._parse_as(text, str(self.build_plain_type()))
         documents = (call("to_json", value), call("json", text))

@@ -57,7 +57,10 @@ def _merges_keys(source: Node) -> bool:
 
 
 def _may_repeat_names(context: Context, result: Node) -> bool:
-    """Returns whether a subquery may have duplicate column names. It checks only syntax, to avoid binding."""
+    """Returns whether a subquery may have duplicate column names.
+
+    Only the syntax is checked, so that most queries need no binding.
+    """
     for node, _ in context.scopes.order:
         if (names := node.get("postgres_names")) and node["scope"] != result["scope"]:
             is_wider = names[1:] or node["from_table"]["type"] == "JOIN"
