@@ -27,7 +27,7 @@ _pinned: dict[str, tuple[int, bytes]] = {}
 
 
 def pin_package() -> None:
-    """Copies the files not yet imported into memory, and serves later imports from there. Repeated calls do nothing."""
+    """Copies the files not yet imported into memory, and serves later imports from there. Only the first call acts."""
     if _pinned:
         return
     imported = {getattr(module, "__file__", None) for module in list(sys.modules.values())}

@@ -60,7 +60,10 @@ class Tasks:
         return task
 
     def spawn_wrapper(self, coro: Coroutine[Any, Any, T], inner: Coroutine[Any, Any, object], *, name: str) -> None:
-        """Starts `coro`, a wrapper that awaits `inner`. Closes `inner` if `coro` is rejected or canceled early."""
+        """Starts `coro`, a wrapper that awaits `inner`.
+
+        Closes `inner` if `coro` is rejected, or is canceled before it begins to run.
+        """
         try:
             self.spawn(coro, name=name).add_done_callback(lambda _: inner.close())
         except (Unavailable, Busy):

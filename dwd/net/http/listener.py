@@ -52,7 +52,10 @@ FLOOD_SHARE, FLOOD_KEPT_SHARE = 0.75, 0.05
 FLOOD_SECONDS = 1.0
 """A flood is over when nobody was refused for this long."""
 FLOOD_WAIT_SECONDS = 4.0
-"""In a flood, TLS connections this old are closed, so that no handshake is wasted on a client that gave up."""
+"""In a flood, a TLS connection that has waited this long is closed.
+
+Otherwise handshakes would be wasted on clients that have given up.
+"""
 FLOOD_OPEN_MIN = 256
 """The fewest open connections at which a full backlog counts as a flood, rather than as a passing burst."""
 PAUSE_SECONDS = 0.2
@@ -211,10 +214,9 @@ class Listener:
         return min(batch, 1 + waiting // BACKLOG_SHARE) if limit else batch
 
     def _refuse_flood(self, listening: socket.socket) -> bool:
-        """Rejects connections that arrive faster than the CPU can serve them. Returns whether such a flood is under
-        way.
+        """Rejects connections that arrive faster than the CPU can serve them, and returns whether that is happening.
 
-        The kernel would drop them without an answer once the backlog is full.
+        The kernel would drop those connections without an answer once the backlog is full.
         """
         (waiting, limit), now = measure_backlog(listening), self._clock.monotonic()
         if waiting <= FLOOD_SHARE * limit and now - self._flooded_at >= FLOOD_SECONDS:

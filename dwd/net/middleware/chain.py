@@ -114,7 +114,7 @@ class Middleware:
                 await _run_checks([check], replace(request))
 
     async def release(self, request: Request) -> None:
-        """Clears the response to be sent, after writing the outcome's audit record if that must come first.
+        """Waits until the outcome's audit record is written, if that record must precede the response.
 
         Raises Unavailable.
         """

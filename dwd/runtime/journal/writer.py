@@ -88,7 +88,7 @@ class GroupCommitWriter:
         self._terminal_error: DwError | None = None
         self._fatal_reported = False
         self._epoch = 0
-        """A counter that tags each submission. The event loop increments it after a failed batch."""
+        """A counter that tags each submission. The event loop increments it when it learns that a batch has failed."""
         self._failed_epoch = -1
         """The epoch of the last failed batch. The worker fails all submissions of this or an earlier epoch."""
         self._failure: DwError | None = None
