@@ -76,7 +76,7 @@ def combine_pages(sums: Iterable[int], page_bytes: int, crc: int = 0) -> int:
 
 @cache
 def _build_shift_tables(page_bytes: int) -> list[list[int]]:
-    """Builds the lookup tables that shift a checksum past one page. Each of its four bytes has a table."""
+    """Builds four lookup tables that shift a checksum past one page: a table for each byte of the checksum."""
     zeros, tables = bytes(page_bytes), [[0], [0], [0], [0]]
     of_zeros = crc32c(zeros)
     for bit in range(32):

@@ -114,7 +114,7 @@ class DownloadBudget:
         return self.budget.free >= self.span_bytes()
 
     def may_read_ahead(self) -> bool:
-        """Returns whether half of the budget is free. Beyond that, the downloads already keep the devices busy."""
+        """Returns whether half of the budget is free. With more than half in use, the devices are already busy."""
         return self.has_spare(0) and self.has_room()
 
     def has_spare(self, size: int) -> bool:

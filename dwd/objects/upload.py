@@ -315,10 +315,7 @@ class Upload:
         await self._stage(len(self.stored.blocks))
 
     async def _stage(self, count: int) -> None:
-        """Records the first `count` written blocks in the shard.
-
-        The shard owns the blocks as soon as the command is proposed, unless the command definitely failed.
-        """
+        """Stages the first `count` written blocks. The shard owns them once proposed, unless that certainly failed."""
         list_id = self.stored.staged = self.stored.staged or self._context.meta.random_id()
         batch, position = tuple(self.stored.blocks[:count]), self.stored.staged_blocks
         del self.stored.blocks[:count]
@@ -353,10 +350,7 @@ class Upload:
             raise
 
     async def commit(self, proposing: Callable[[], Awaitable[Receipt]]) -> Receipt:
-        """Works like `commit_or_discard`.
-
-        If the shared block is closed, rewrites the body as a separate block and proposes again.
-        """
+        """Works like `commit_or_discard`. If the shared block is closed, rewrites the body alone and retries."""
         bundled, member = self._bundled, self.stored.member
         try:
             return await self.commit_or_discard(proposing())

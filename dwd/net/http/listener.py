@@ -52,10 +52,7 @@ FLOOD_SHARE, FLOOD_KEPT_SHARE = 0.75, 0.05
 FLOOD_SECONDS = 1.0
 """A flood is over when nobody was refused for this long."""
 FLOOD_WAIT_SECONDS = 4.0
-"""In a flood, a TLS connection that has waited this long is closed.
-
-Otherwise handshakes would be wasted on clients that have given up.
-"""
+"""In a flood, a TLS client that has waited this long is closed, so that handshakes skip clients that gave up."""
 FLOOD_OPEN_MIN = 256
 """The fewest open connections at which a full backlog counts as a flood, rather than as a passing burst."""
 PAUSE_SECONDS = 0.2

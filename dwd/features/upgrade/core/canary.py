@@ -5,7 +5,8 @@
     latency    for some operation, its 90th percentile is 3 times that of its slowest peer, and 25 ms more
     memory     it keeps outgrowing its largest peer, and is a quarter and 64 MiB above it
 
-Load, a slow disk elsewhere and careless clients hit the peers too, so they are not held against the canary.
+The canary and its peers are measured over the same period. Load, a slow disk elsewhere and careless clients hit the
+peers too, so they are not held against the canary.
 """
 
 from __future__ import annotations

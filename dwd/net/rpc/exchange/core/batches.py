@@ -19,7 +19,7 @@ _ENTRY = struct.Struct(">IQ")
 ENTRY_HEAD_BYTES = _ENTRY.size
 
 SCATTERED_BYTES_MIN = 128 * KIB
-"""The mean entry size above which pieces are sent separately, because joining them would cost more."""
+"""The mean entry size from which pieces are sent separately, because joining them would cost more."""
 
 Pieces = Sequence[Buffer]
 
