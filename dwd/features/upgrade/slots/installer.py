@@ -92,7 +92,11 @@ def adopt(release_dir: ReleaseDirectory, root: Path) -> InstallResult:
 
 
 def _prepare_build_directory(root: Path, origin: Origin) -> None:
-    """Prepares the build directory. Earlier work is unsynced, so it is reused only for the same wheels and boot."""
+    """Prepares the build directory.
+
+    Earlier work is reused only if it was for the same wheels. It must also date from after the last boot, because it
+    was never synced to disk.
+    """
     begun, described = root / PROGRESS / BOOT_ID.read_text().strip(), to_json(origin)
     if portable.exists(begun) and (root / ORIGIN).read_bytes() == described:
         return

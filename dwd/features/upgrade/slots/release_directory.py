@@ -200,7 +200,8 @@ def hold_flock(path: Path, how: int) -> Iterator[None]:
 def in_use(environment: Path) -> Iterator[None]:
     """Keeps an environment from being removed. Raises OSError.
 
-    Any local user can lock a slot. Such a lock is ignored: it must not block a daemon, and it prevents removal too.
+    Any local user can lock a slot, which must not keep a daemon from starting. Continuing without the lock is safe,
+    because that user's lock also prevents removal.
     """
     with ExitStack() as held:
         with suppress(BlockingIOError):
