@@ -1,4 +1,4 @@
-"""Rewrites the job arguments that a user entered into the spellings that every release can parse.
+"""Rewrites job arguments, such as rates and booleans, into the spellings that every release can parse.
 
 A job keeps its arguments as texts, and any node may have to run it, also after a rollback.
 

@@ -294,7 +294,7 @@ _VARIANTS = frozenset(variant for word in _WITHOUT_VALUE for variant in _generat
 
 
 def find_misspelled_subresource(head: RequestHead) -> str:
-    """Returns the first parameter of a PUT or DELETE that looks like a misspelled sub-resource, or "".
+    """Returns the first parameter of a PUT or DELETE that looks like a sub-resource but is not a known one, or "".
 
     This keeps `DELETE /b/k?taging` from deleting the object. For a bucket, any word without a value counts, because AWS
     keeps adding settings of buckets.
