@@ -155,7 +155,7 @@ def select_visible_columns(found: Table, width: int) -> tuple[int, ...]:
 def lay_out_table(found: Table, width: int) -> list[Line]:
     """Lays out a table as lines that are at most `width` characters wide.
 
-    Columns are hidden, highest rank first, until the rest fit. Long text wraps within its own column. If the table
+    Ranked columns are hidden, highest first, until the rest fit. Long text wraps within its own column. If the table
     still does not fit, each row becomes a block with one field per line.
     """
     cells = _escape_cells(found)

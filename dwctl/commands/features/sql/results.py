@@ -52,7 +52,10 @@ class Printer:
         """Finishes the output. It is called only if the result is complete."""
 
     def break_off(self) -> None:
-        """Aborts the output and leaves it malformed, so that consumers that ignore the exit code notice the failure."""
+        """Aborts the output.
+
+        Any partial output is left malformed, so that consumers that ignore the exit code still notice the failure.
+        """
         if self._begun and not sys.stdout.isatty():
             print_exact(self._broken_end, end="")
 
