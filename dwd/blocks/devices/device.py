@@ -254,7 +254,7 @@ class Device:
                     self.state, self.reason = DeviceState.READ_ONLY, f"{self.reason}; its file system became read-only"
 
     async def may_return(self) -> bool:
-        """Returns whether `reopen` may succeed: the index is damaged or the directory is usable. Never raises."""
+        """Returns whether `reopen` may succeed: the index needs a rebuild or the disk is writable. Never raises."""
         if self.poisoned:
             return False
         match self.state:

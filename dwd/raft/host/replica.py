@@ -214,7 +214,7 @@ class Replica:
             )
 
     def _persist(self, effects: Effects) -> None:
-        """Writes the effects to the log and queues committed entries, after any snapshot is installed."""
+        """Performs steps 2 to 4 of `Effects` (log writes and applies), after any snapshot is installed."""
         self.log_work.persist(effects)
         if effects.entries and any(entry.kind is EntryKind.CONFIGURATION for entry in effects.entries):
             self.refresh_routes()

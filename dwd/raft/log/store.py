@@ -139,7 +139,7 @@ class RaftLog:
         self._recovered.clear()
 
     def write(self, writes: Sequence[LogWrite]) -> Coroutine[Any, Any, None]:
-        """Submits the writes now, and returns an awaitable. A task would start one loop iteration late."""
+        """Submits the writes now, and returns an awaitable. A task would start one iteration late on a busy loop."""
         return _await_all([self._submit(part) for part in _split_submissions(writes, self._options.batch_bytes)])
 
     async def read(self, group: GroupId, first: LogIndex, last: LogIndex, bytes_max: int) -> tuple[Entry, ...]:

@@ -109,7 +109,7 @@ class Gaps:
         return node in self._overloaded
 
     def is_only_slow(self, node: NodeId) -> bool:
-        """Returns whether frames from `node` still arrive, and overload explains why they are late."""
+        """Returns whether frames from `node` still arrive, and overload explains its late replies."""
         return self.is_overloaded(node) and any(node in heard for heard in self._heard)
 
     def update_overload(self, heard: Iterable[NodeId] = ()) -> None:
