@@ -1,7 +1,7 @@
 """Handles the console's HTTP requests.
 
 A request's Host, transport security, origin and session are checked in that order. Writes also need a CSRF token.
-Sign-in uses the local replica of the control group, so it works without a quorum. Single sign-on does not.
+Sign-in uses the local replica of the control group, so it works without a quorum. Single sign-on needs a quorum.
 
 Invariant: without a session, only the static files and the sign-in pages are served.
 """

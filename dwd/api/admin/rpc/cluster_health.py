@@ -90,7 +90,7 @@ def _check_groups(reply: pb.ClusterStatusReply) -> Iterator[str]:
 
 
 def _check_audit_log(reply: pb.ClusterStatusReply, *, led: bool) -> Iterator[str]:
-    """Yields problems with the audit log. The cluster can run without that log, so they only make it degraded."""
+    """Yields problems with the audit log. They only count as degraded, because the cluster runs without that log."""
     if not led:
         yield f"group {AUDIT_GROUP} (audit) has no leader: requests that must be audited first are rejected"
     for node in reply.nodes:

@@ -115,7 +115,7 @@ def event_message(row: EventRow) -> pb.Event:
 
 
 def node_subject(topology: Topology, wanted: str) -> str:
-    """Returns the tag under which events about a node are filed, given its name or ID. The node may be removed.
+    """Returns the tag under which events about a node are filed, given its name or ID. Removed nodes work too.
 
     Raises NotFound or InvalidArgument.
     """

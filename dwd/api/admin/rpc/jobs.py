@@ -31,7 +31,7 @@ _ACTIONS: Mapping[int, JobWish] = {
 }
 LIST_DEFAULT = 100
 OPERATORS = frozenset({PeerKind.OPERATOR.value, PeerKind.BEARER.value})
-"""The caller name prefixes that denote people. StartJob names who started an existing job only for these."""
+"""The caller name prefixes that denote people. StartJob reports who started an existing job only if a person did."""
 
 
 class JobsServicer(Servicer, jobs_pb2_grpc.JobsServicer):

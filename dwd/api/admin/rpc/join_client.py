@@ -23,7 +23,10 @@ ROTATED = "if the CA was rotated, create a new token with `dwctl node join-token
 
 @frozen
 class JoinResult:
-    """The cluster's reply to a join. `certificate` and `authority` are PEM. `nodes` holds the members' addresses."""
+    """The cluster's reply to a join.
+
+    `certificate` and `authority` are PEM. `nodes` holds the members' gRPC addresses.
+    """
 
     cluster: ClusterId
     certificate: bytes

@@ -66,7 +66,7 @@ def parse_edit(
 ) -> SettingEdit:
     """Parses an operator's value into an edit. None unsets the setting.
 
-    Raises InvalidArgument with `code`. An API call passes its own code if earlier releases returned that one.
+    Raises InvalidArgument with `code`, which lets an API method keep the error code that earlier releases returned.
     """
     value = "" if text is None else setting.kind.store(setting.parse(text, code=code))
     return SettingEdit(key=setting.key(node=node, bucket=bucket, region=region), value=value)
