@@ -42,7 +42,7 @@ FREE_SHARE_MIN = 0.1
 
 
 class Converter:
-    """Converts a few blocks at a time. Urgent repairs have their own concurrency limit."""
+    """Converts a few blocks at a time. Urgent repairs have their own limit, so they do not wait for the others."""
 
     def __init__(
         self,

@@ -1,6 +1,6 @@
 """Restores the redundancy of blocks and moves them to the newest layout, with one procedure for both.
 
-The shard's leader plans where each fragment goes, and asks the node that will store it to rebuild it
+The shard's leader plans where each fragment goes, and asks that node to rebuild the fragment
 (`dwd.blocks.healing.rebuild`). Fragments are written and read back before the row names them, the row changes by
 compare-and-swap, and only then are the old copies deleted. Each step runs once for a whole batch.
 

@@ -69,7 +69,10 @@ Fragment = tuple[int, DeviceId]
 
 @frozen
 class Entry:
-    """A repair that ended at `at_ms`, after the block waited `waited_ms`. `tries` counts the failures so far."""
+    """A repair that ended at `at_ms`, after the block waited `waited_ms`.
+
+    `tries` counts the failed attempts, including this attempt if it failed.
+    """
 
     at_ms: int
     block: BlockId

@@ -188,7 +188,7 @@ class Walker:
             walk.counting.record_repair(stored, counted)
 
     def schedule_refill(self, group: GroupId) -> None:
-        """Schedules a scan that queues the shard's repairs again. Call it after dropping a block from the queue."""
+        """Schedules a scan that requeues the shard's repairs. Call it after discarding a block taken from the queue."""
         self._queue.overflowed.setdefault(group, set()).update(Urgency)
 
     def assess(self, row: StoredBlock) -> BlockNeeds | None:

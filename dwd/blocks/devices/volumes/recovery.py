@@ -209,7 +209,10 @@ class _Scan:
         return self._batches - batches_before
 
     def _recover_torn_batch(self, file: File, segment: int, gap: Gap) -> Tail | None:
-        """Truncates a torn final batch, unless it has intact frames, which may already have been acknowledged."""
+        """Truncates a torn final batch, unless it has intact frames.
+
+        Those frames may have been acknowledged before the batch was damaged.
+        """
         if gap.sound:
             frames = (*(gap.damaged or ()), *(frame for frame, _ in gap.sound))
             end = max(frame.position.offset + frame.position.length for frame in frames)
