@@ -331,7 +331,7 @@ class _BlockWrite:
         )
 
     def _list_hedges(self, besides: int) -> list[DeviceId]:
-        """Returns the devices of the hedges in flight. A hedge or its original may win, so both devices are taken."""
+        """Returns the devices of the hedges in flight. A hedge or its original may win, so both devices are in use."""
         pending = [s for s in self._active.requests.values() if s.index != besides and s.index not in self._stored]
         return [s.device for s in pending if s.device != self._places[s.index]]
 

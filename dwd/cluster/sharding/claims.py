@@ -1,7 +1,7 @@
 """Releases the claims that keep blocks alive for other shards (`dwd.meta.core.shard.resharding.foreign`).
 
 When a shard stops referencing another shard's block, it queries all shards of the bucket. If none uses the block, its
-owner ends the claim. Otherwise the remaining user makes the same check later. Every step may be repeated.
+owner ends the claim. Otherwise a shard that uses it makes the same check later. Every step may be repeated.
 
 Invariant: the queried shards and the owner come from the same shard map. A shard that has since been split or merged
 rejects the request.

@@ -143,7 +143,7 @@ def _flatten_fields(fields: Iterable[Any], prefix: str = "") -> Iterator[tuple[s
 
 
 def _get_http_rule(method: MethodDescriptor) -> Any:
-    """Returns the method's HTTP annotation. Methods that only nodes and dwctl call have no URL pattern in it."""
+    """Returns the method's HTTP annotation, which has no URL pattern if only nodes and dwctl call the method."""
     return method.GetOptions().Extensions[annotations_pb2.http]
 
 

@@ -127,7 +127,7 @@ def _substitute_devices(layout: Layout, gone: NodeId, arriving: Iterable[LayoutD
 
 
 class _CurrentTolerance:
-    """The current fault tolerance. Devices that are down do not count, so removing them lowers nothing."""
+    """The current fault tolerance. Devices that are down do not count, so removing them does not lower it."""
 
     def __init__(self, facts: Facts, node: NodeId, *, dead: bool) -> None:
         placed = {device.device for device in facts.layout.devices} if facts.layout is not None else set()
