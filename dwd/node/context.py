@@ -52,7 +52,7 @@ class NodeContext(ProcessContext):
     epochs: Epochs
     """The recovery epoch of the data directory."""
     data_is_old: bool
-    """True if the data directory is older than the one that this node last used."""
+    """True if the data directory is an older copy of the one that this node last used."""
     domain: Domain
     started: float
     descriptors: FdBudget

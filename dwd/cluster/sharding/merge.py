@@ -23,7 +23,7 @@ from dwd.meta.core.shard.queries import GetCounts
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 
 BLOCKS_MAX = 2 * MERGED_OBJECTS_MAX
-"""The most blocks that two shards may hold together to be merged.
+"""The most blocks that two shards may hold to be merged. Each merge limit counts both shards together.
 
 Requests wait during a merge, and should not wait for seconds.
 """

@@ -94,7 +94,7 @@ class Steps:
     async def reserve(self, job: RunningJob, cut: bytes = b"") -> None:
         """Records the split or merge in the control group (step RESERVE).
 
-        From then on, all parent shards use the voters of the first parent.
+        From then on, all parent shards get the first parent's voters, and keep them.
         """
         parents = details_of(job).parents
         for parent in parents:

@@ -21,7 +21,7 @@ NEXT_DEVICE_SECONDS = 3.0
 RETRY_STEPS_MAX = 6
 """The most polls between attempts to open a failing device. Each attempt starts a process."""
 HUNG_SECONDS = 60.0
-"""A device counts as failed once a check of it has hung for this long, so that its data is rebuilt in time."""
+"""The cluster counts a device as failed once a check hangs for this long, and so rebuilds its data in time."""
 
 _log = structlog.get_logger("dwd.node")
 

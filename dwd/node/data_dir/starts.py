@@ -1,4 +1,4 @@
-"""Detects that a directory is older than the one this node last used, as after a restore or rollback.
+"""Detects that a directory is an older copy of the one this node last used, as after a restore or rollback.
 
 Each start writes a new token into the directory and records the expected token in the identity directory. An
 older copy holds an older token. Its log lacks entries and votes that this node may have acknowledged, its devices

@@ -1,7 +1,7 @@
 """Passes each rebuild order to the process of its target device, so that its bytes bypass the daemon.
 
 The daemon carries an order out itself if no target has a process here, or if that process ends or declines. This is
-safe at any point, because an order that runs twice only leaves unused copies (`dwd.blocks.healing.rebuild`).
+safe at any point, because an order that runs twice at worst leaves unused copies (`dwd.blocks.healing.rebuild`).
 """
 
 from __future__ import annotations

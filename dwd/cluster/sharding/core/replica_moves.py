@@ -78,7 +78,10 @@ def next_move(
 def choose_move_target(
     topology: Topology, shards: Sequence[ShardFacts], shard: ShardFacts, source: NodeId
 ) -> NodeId | None:
-    """Returns the emptiest node that could take the replica, preferring nodes that automatic placement would keep."""
+    """Returns the emptiest node that could take the replica.
+
+    It prefers a node from which automatic placement would not move the replica again.
+    """
     takers = sorted(_Nodes(topology, shards).takers, key=lambda taker: (taker.replicas, taker.node))
     off = list_absences(topology, AbsenceKind.FAILOVER)
     free = [taker.node for taker in takers if taker.node not in off and shard.members.find_on_node(taker.node) is None]
