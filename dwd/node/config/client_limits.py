@@ -13,7 +13,7 @@ from dwd.runtime import resources
 
 S3_CONNECTIONS_MIN = 1_024
 S3_CONNECTIONS_MAX = 8_192
-"""The most S3 connections. Both limits are per process, because one event loop cannot sustain more transfers."""
+"""The bounds on S3 connections, both per process. One event loop cannot sustain more concurrent transfers."""
 ADMIN_CONNECTIONS_MIN = 128
 ADMIN_CONNECTIONS_MAX = 4_096
 MEMORY_PER_S3_CONNECTION = 512 * KIB
