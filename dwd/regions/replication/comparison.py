@@ -64,11 +64,9 @@ class Difference:
     lacked_here: bool
     cause: Cause
     relayed: bool = False
-    """Whether the entry resolves a conflict, and only the region that resolved the conflict will send it.
+    """Whether the entry is a conflict resolution that a partial replica leaves for the resolving region to send.
 
-    A region that stores only part of the bucket does not forward such an entry.
-
-    Sync checks do not wait for it.
+    A partial replica is a region that stores only part of the bucket. Sync checks do not wait for such an entry.
     """
 
 

@@ -35,7 +35,7 @@ class Delegates:
     async def try_send(self, order: SendBlock) -> Acknowledgement | None:
         """Asks the next node in turn to send the block, and returns the remote region's answer.
 
-        Returns None if this node has to send the block, because it is next or the other node failed.
+        Returns None if this node has to send the block, because it is this node's turn or the other node failed.
         """
         if (node := self._choose_node(order.region)) == self._node:
             return None

@@ -53,8 +53,7 @@ def witness_only_error(witness: Region, known: FederationConfig, told: Federatio
 
 
 def _strong_configs(charter: FederationConfig) -> list[Pact]:
-    """Returns the configs of the strongly consistent buckets, all set to the same state so that they compare without
-    it.
+    """Returns the configs of the strongly consistent buckets, with one fixed state so that comparisons ignore it.
 
     These configs decide which regions get a bucket's objects and which get only its keys.
     """

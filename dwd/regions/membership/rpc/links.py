@@ -52,7 +52,7 @@ KNOCK_SECONDS = 10.0
 LIMITS = Limits(calls_max=512, calls_per_peer_max=256, connections_max=256, wide_area=True)
 STRIPED_BYTES_MIN = 16 * KIB
 STRIPE_BYTES, STRIPE_REQUESTS = 2 * MIB, 8
-"""A connection counts as full with STRIPE_BYTES in flight, or STRIPE_REQUESTS times the new request's size."""
+"""A request skips a connection that has STRIPE_BYTES in flight, or STRIPE_REQUESTS times the request's size."""
 STRIPES_MAX = 16
 """The maximum number of connections for large requests from this node to one region."""
 STRIPES_PER_LISTENER = 96

@@ -262,8 +262,7 @@ class Watermarks:
         return await self._sent_watermarks.update(self._record_key(peer), change)
 
     async def record_purge_done(self, peer: Region, heard: Watermark) -> None:
-        """Records that the purge is done, and moves the watermark's counter past the highest value that the peer has
-        seen.
+        """Records that the purge is done, and raises the watermark's counter above any value on the lost disks.
 
         The newer disks, now lost, may have stored a value one higher than the peer received.
         """
