@@ -92,9 +92,7 @@ class MetadataCopy:
 
     @property
     def quiet_seconds(self) -> float:
-        """How long the worker may sleep. The value is 0 while a copy is in use, because copies are checked every
-        second.
-        """
+        """How long the worker may sleep. It is 0 while a copy is in use, because copies are checked every second."""
         is_unneeded = all(target.scope is not None and not target.is_active for target in self._known.values())
         return UNTIL_CHANGE if is_unneeded and self.idle_seconds == UNNEEDED_TICK_SECONDS else 0.0
 

@@ -32,7 +32,7 @@ START_SECONDS = 120
 SILENT_SECONDS = 3
 """After this long without a reply, the daemon accepts the worker's new connections."""
 SILENT_AT_STOP_SECONDS = 10
-"""How long a stopping daemon waits for a hung worker. A longer wait would get the daemon itself killed."""
+"""How long a stopping daemon waits for a hung worker. If the daemon waited longer, its supervisor would kill it."""
 BACKOFF_SECONDS_MIN = 0.25
 BACKOFF_SECONDS_MAX = 60.0
 """The back-off is reset once a worker has run this long."""

@@ -22,7 +22,7 @@ _NO_ESCAPES: Mapping[int, str] = MappingProxyType({})
 def fit_text(text: str, bytes_max: int, escapes: Mapping[int, str] = _NO_ESCAPES) -> str:
     """Escapes a text, and truncates it at a character boundary to fit in `bytes_max`.
 
-    The limit is in UTF-8 bytes, because vendors count characters differently, but never count more than that.
+    The limit is in UTF-8 bytes, because vendors count characters differently, but none counts more than the bytes.
     """
     text = escape_invisible(text[: bytes_max + 1], keep="\n\t")
     if len((whole := text.translate(escapes)).encode()) <= bytes_max:

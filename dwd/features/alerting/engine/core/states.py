@@ -32,7 +32,7 @@ EXPLANATION_CHARACTERS_MAX = 300
 EXPLAIN_MS = 5 * 60 * 1000
 """The minimum interval between updates to a fired alert's value and explanation."""
 EXPLAIN_PENDING_MS = 20 * 1000
-"""The update interval for pending alerts. Most are pending for less than EXPLAIN_MS, so they need a shorter one."""
+"""The update interval for pending alerts. Most are pending for less than EXPLAIN_MS, and would never be updated."""
 ALERT_BYTES = 560
 """The size of an alert's record without its texts."""
 PIECE = 100
