@@ -244,7 +244,7 @@ class _SourceCounts:
 class RefusalCounts:
     """Counts the refusals of one period.
 
-    Individual records may use only the first half of the byte budget. The rest is reserved for summary counts.
+    Individual records are written only while half of the byte budget remains. That half is for summary counts.
     """
 
     def __init__(self, bytes_max: float = math.inf) -> None:
