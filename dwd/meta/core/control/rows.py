@@ -46,7 +46,7 @@ class NodeStanding(IntEnum):
 class BucketState(IntEnum):
     ACTIVE = 0
     DELETING = 1
-    """The shards are checking that the bucket is empty. It rejects writes, and may become ACTIVE again."""
+    """The shards are being sealed and checked for objects. The bucket rejects writes, and may become ACTIVE again."""
 
 
 class Encryption(IntEnum):

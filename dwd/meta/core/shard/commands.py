@@ -185,7 +185,7 @@ class CopyInsideShard:
     sealing: bytes = field(default=b"", repr=False)
     """The source's key envelope, rewrapped for this key."""
     source_sealing: bytes = field(default=b"", repr=False)
-    """The source's key envelope as the proposer read it. A different envelope means a different encryption key."""
+    """The source's key envelope as the proposer read it. If it has changed since, the blocks have another key."""
     source_version: int = CURRENT
     versioning: Versioning = Versioning.OFF
     lock: Lock = UNLOCKED

@@ -25,7 +25,7 @@ from dwd.meta.core.shard.rows import (
 
 QUERY_PAGE_MAX = 1_000
 PAGE_BYTES_MAX = 4 * MIB
-"""A page ends once the total size of its keys and headers exceeds this. Such a page still fits in one message."""
+"""A page ends with the item that takes its keys and headers past this size. The page still fits in one message."""
 FROM_THE_START = BlockId(b"")
 EVERY_BUCKET = ""
 

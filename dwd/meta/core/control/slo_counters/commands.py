@@ -126,7 +126,7 @@ class TallyRowsAnswer:
 class ListTallies(Query[TallyRowsAnswer]):
     """Asks for the quarter-hour rows of one series, and for the main sources of its bad counts.
 
-    Up to `causes` nodes, buckets and error codes each are returned.
+    The limit `causes` applies separately to nodes, buckets and error codes.
     """
 
     series: str

@@ -87,7 +87,7 @@ def set_storage_class(shard: Shard, name: BlockId, storage_class: str) -> None:
 
 
 def remove(shard: Shard, row: MemberRow, at: At) -> bool:
-    """Removes a member from its bundle. Returns True if the bundle is now empty, so the caller must release it."""
+    """Removes a member from its bundle. Returns True if it was the last; the caller must then release the block."""
     if last := remove_without_tombstone(shard, row):
         _spend(shard.tx, row.bundle, at)
     return last
