@@ -32,8 +32,7 @@ _LATER = (
 def record_losing_write(
     shard: Shard, bucket: str, slot: Slot, here: Register, there: Register, found: Version | None, at: At
 ) -> int:
-    """Records a conflict if the remote write `there` replaces the local write or deletion `here` without having seen
-    it.
+    """Records a conflict if the remote write `there` replaces `here`, a local write or deletion it has not seen.
 
     Returns the version ID under which to keep the losing data, or 0 if it need not be kept.
     """

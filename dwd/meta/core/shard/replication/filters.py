@@ -56,7 +56,10 @@ def rank_of(slot: Slot, dated: int) -> int:
 
 
 def find_neighbor_versions(reader: Reader, query: FindRelatives) -> EntriesAnswer:
-    """Returns the entries of a key's two lowest version IDs, and the first two and the last from `query.rank` on."""
+    """Returns the entries of a key's two lowest version IDs.
+
+    Of the versions from `query.rank` on, it also returns the first two and the last.
+    """
     key = query.key.encode()
     row_key = (query.bucket, leaf_of(key), key)
     rows = [*reader.rows(f"{_VERSIONS} LIMIT 2", (*row_key, 0))]

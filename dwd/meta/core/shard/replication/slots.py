@@ -1,5 +1,4 @@
-"""Writes the rows of one object version (a slot) during a merge. The version may be older than other versions of its
-key.
+"""Writes the rows of one object version (a slot) during a merge, at any position among its key's versions.
 
 This module creates no entries. The invariants of `dwd.meta.core.shard.versions` hold again after `sync_current_row`.
 Conflict records are in the table `displaced`. They do not count as bucket usage, and clients cannot address them.
