@@ -76,9 +76,7 @@ class View:
                 yield version
 
     async def content_root(self) -> str:
-        """Computes the digest of all versions in the view. At a backup's own timestamp, it equals the manifest's
-        digest.
-        """
+        """Computes the digest of all versions in the view. At a backup's timestamp, it equals that of the manifest."""
         root = EMPTY_ROOT
         async for batch in self._iter_batches(b"", END):
             root = await asyncio.to_thread(content_root, batch, root)

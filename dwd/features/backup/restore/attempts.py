@@ -1,6 +1,6 @@
 """Remembers restores that have not finished, so that starting one again revives nothing that clients deleted.
 
-A job's own change tracker ends with the job. All attempts at one restore share a second tracker for
+A job's own change tracker ends with the job. All attempts at one restore share a second tracker, which records only
 deletions. It ends when that restore finishes, or KEPT_DAYS after the last attempt.
 
 Invariant: the first attempt is marked as `untracked` before that tracker is closed early, so nobody relies on it.

@@ -57,7 +57,7 @@ from dwd.objects.encryption import EncryptionMode
 _log = structlog.get_logger("dwd.dr")
 
 GIVE_UP = "give the restore up"
-"""The only step of a restore with `--versions none` whose backup is unreadable. It abandons earlier attempts."""
+"""The only step of a restore with `--versions none` that cannot use its backup. It abandons earlier attempts."""
 STRAY_OWNER = "admin"
 """This user gets a bucket whose objects were archived, but whose settings were not yet."""
 
