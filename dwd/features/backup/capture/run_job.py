@@ -312,7 +312,8 @@ class RunKind:
     async def _stop_old_archive(self, job: RunningJob, policy: Policy, cursor: Cursor) -> None:
         """Flushes the old archive up to the backup's timestamp, and stops it before a manifest names a new archive.
 
-        Readers follow the newest manifest. If the job ended right after writing it, nobody would find later uploads to\nthe old archive.
+        Readers follow the newest manifest. If the job ended right after writing it, nobody would find later uploads to
+        the old archive.
         """
         name = job.arguments["policy"]
         record = await self._cursors.find(name)
