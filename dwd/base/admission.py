@@ -3,7 +3,7 @@
 from enum import Enum
 
 FAILED_DRAIN_SECONDS = 2.0
-"""A failed node rejects new requests, and gives those in progress this long to finish."""
+"""How long requests in progress may continue when a node shuts down after a failure. New requests are rejected."""
 
 
 class Admission(Enum):

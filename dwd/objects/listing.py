@@ -17,7 +17,10 @@ from dwd.objects.values import Caller, ListPage, ListRequest, PartInfo, UploadIn
 
 LIGHT_BYTES_MAX = 256
 LIGHT_ROWS_A_PIECE = 256
-"""The batch size for rows with small headers. Converting them costs less than frequent yields to the event loop."""
+"""The number of rows with small headers that are converted between yields to the event loop.
+
+Such rows are cheap to convert, so yielding more often would cost more than the conversion itself.
+"""
 
 
 async def list_objects(context: Context, caller: Caller, request: ListRequest, *, deadline: float) -> ListPage:

@@ -51,7 +51,10 @@ class Values:
 
 
 Rule = Callable[[Values], str]
-"""Returns a clause that says what is wrong, or an empty string."""
+"""A function that validates a combination of settings.
+
+It returns a clause that describes the problem, or an empty string if there is no problem.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False)
@@ -76,9 +79,10 @@ class Setting(Generic[T]):
     portable: bool = True
     """Whether the cluster-level value is meaningful in another cluster, and so is included in backups."""
     former_default: tuple[int, T] | None = None
-    """A pair of an active cluster version and the default value that applies below that version.
+    """The setting's previous default, as (version, value).
 
-    Finalizing stores the former default as an explicit value, so existing clusters keep it.
+    The value is the default while the cluster's active version is below that version. Finalizing an upgrade stores the
+    value explicitly, so existing clusters keep it.
     """
 
     def __post_init__(self) -> None:

@@ -58,7 +58,10 @@ def workers(context: FeatureContext) -> tuple[Worker, ...]:
 
 
 async def check_rollback(context: FeatureContext, role: Role) -> None:
-    """Requires the right to finalize before rolling back a finalized upgrade, because that loses data."""
+    """Checks that `role` may roll back the newest upgrade.
+
+    Rolling back a finalized upgrade loses data, so only roles that may finalize upgrades are allowed to do it.
+    """
     if role not in job_roles(FINALIZE):
         upgrade = await UpgradeStore(context.meta, context.clock).newest()
         if upgrade is not None and needs_version_downgrade(upgrade):
@@ -97,7 +100,11 @@ def region_agent(context: FeatureContext) -> RegionAgent:
 
 @per_node
 def _get_upgrade_context(context: FeatureContext) -> UpgradeContext:
-    """Builds the upgrade context. The default method is Kubernetes if configured, then a hook, then slots."""
+    """Builds the dependencies of upgrade jobs, and chooses the default method for switching a node's release.
+
+    Kubernetes is preferred if configured, and then the operator's hook program. Otherwise each node's supervisor
+    switches between locally installed releases (slots).
+    """
     failover, channels, history = context.get(LocalContext), context.channels, cluster_history(context)
     switchers: dict[Method, Switcher] = {Method.SLOTS: SlotSwitcher(channels)}
     if (hook := context.get(Upgrade).hook) is not None:

@@ -36,7 +36,7 @@ class Pin:
 
 
 def voters_setting(group: GroupId) -> str:
-    """Returns the name of the setting that says whether the cluster gives a shard witnesses."""
+    """Returns the name of the setting that selects whether automatic placement adds witness replicas to the shard."""
     return f"raft.voters.{group}"
 
 

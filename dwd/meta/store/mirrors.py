@@ -1,7 +1,10 @@
-"""Keeps copies of a live database up to date, so that a split does not block requests while copying.
+"""Copies a shard's database while it is in use, so that a split does not block requests during the copy.
 
-SQLite's backup runs on the writer's own connection here, which then writes each changed page to the copy as well. The
-last page is held back, or the backup would end. All calls are made on the group's thread, between batches.
+The copy is a SQLite online backup on the writer's own connection. While that backup is unfinished, SQLite writes each
+changed page to the copy too. The last page is therefore left uncopied, which keeps the backup open and the copy
+current.
+
+All calls are made on the group's thread, between batches.
 
 Source: SQLite, "Online Backup API": modifications by the connection that a backup reads from.
 """

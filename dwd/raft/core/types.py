@@ -16,7 +16,10 @@ ProposalId = NewType("ProposalId", int)
 ReadId = NewType("ReadId", int)
 """Identifies a read. The host includes its boot ID, so replies from before a restart never match."""
 WriteId = NewType("WriteId", int)
-"""Numbers the `Effects` of one node since boot, from 1."""
+"""The sequence number of a batch of writes and messages (`Effects`) that a Raft node hands to its host.
+
+Numbering restarts at 1 on each boot.
+"""
 
 NO_REPLICA = ReplicaId(0)
 

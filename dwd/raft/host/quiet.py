@@ -1,5 +1,7 @@
-"""Decides when an idle cluster stops ticking, and when it resumes. While it is quiet, one exchange of node heartbeats
-(`Beat`), called a pulse, replaces many ticks.
+"""Stops Raft ticks while the whole cluster is idle, and resumes them on activity.
+
+A cluster whose ticks are stopped is called quiet. Its nodes only exchange periodic heartbeats (`Beat`). Each exchange
+is called a pulse, and replaces many ticks.
 
     control leader                 every other node
       │◄── Beat(IDLE) ───────────────│  nothing has happened here for an election timeout
@@ -166,7 +168,10 @@ class QuietMode:
         return previous == self._leader != NO_NODE and self._hibernation.are_peers_in_sync(others)
 
     def _mark_late_nodes_silent(self, late: Collection[NodeId]) -> None:
-        """Counts the time since the last pulse as silence of the late nodes, unless that could break a lease."""
+        """Advances the failure timeouts for the `late` nodes by the ticks skipped since the last heartbeat exchange.
+
+        Does nothing if lease reads are enabled, because an earlier election could violate the leader's lease.
+        """
         if self._options.lease_reads:
             return
         ticks = round((self._pulse_seconds - self._grace_seconds) / self._tick_seconds)

@@ -28,16 +28,20 @@ class Audience(IntEnum):
 
 @frozen
 class Ask(Generic[AnswerT_co]):
-    """An idempotent request to another region. The type parameter is the type of the reply.
+    """The base class of idempotent requests to another region. The type parameter is the type of the reply.
 
-    Request and answer have messages of the same names and fields (`dwd.meta.codec`).
+    Each request class and reply class needs a protobuf message with the same name and fields (`dwd.meta.codec`).
     """
 
     audience: ClassVar[Audience] = Audience.MEMBERS
     bulk: ClassVar[bool] = False
     """Whether the request is large, and uses a separate connection so that it does not delay small ones."""
     carries_objects: ClassVar[bool] = False
-    """Whether the request may exceed its deadline while the peer answers pings. Many transfers may share the link."""
+    """Whether the request transfers object data.
+
+    Such a request can be slow, because many transfers may share the link. It may therefore run past its deadline as
+    long as the peer answers pings.
+    """
     node_errors: ClassVar[tuple[str, ...]] = ()
     """The error codes that may be specific to one node. They cause a retry on the region's next node."""
 

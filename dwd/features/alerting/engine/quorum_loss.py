@@ -35,7 +35,10 @@ from dwd.runtime.worker import UNTIL_CHANGE, Progress
 START_SECONDS = 60.0
 """How long a node that has just started waits for the others."""
 STILL_SECONDS = 10.0
-"""A node that has not checked for this long was stalled, and cannot know whether there was a leader meanwhile."""
+"""The longest gap between two quorum checks that can count as time without a leader.
+
+After a longer gap, the node assumes that it was stalled. It cannot know whether there was a leader meanwhile.
+"""
 SPEAKER_SECONDS = 30.0
 """How often a node checks whether it has become responsible for notifying every channel."""
 

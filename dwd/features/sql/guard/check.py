@@ -1,10 +1,11 @@
-"""Decides whether a statement may run, and says what it reads.
+"""Checks that a SQL statement is allowed, and finds the tables and files that it reads.
 
-sqlglot checks the statement type. DuckDB's parser then says which tables, functions and parameters the text names. What
-runs is the caller's own text with a few edits; the guard never generates SQL from a syntax tree.
+sqlglot checks the statement type. DuckDB's parser then lists the tables, functions and parameters that the statement
+uses. DuckDB runs the caller's own text with a few edits; the guard never generates SQL from a syntax tree.
 
-Hazard: DuckDB turns Unicode's spaces into plain ones before it parses, except in strings. But that first pass knows no
-block comments and no escapes. After /* it's */ it takes code for strings and strings for code, and alters values.
+Hazard: before parsing, DuckDB replaces Unicode spaces outside string literals with plain spaces. That step does not
+recognize block comments or escapes. It mistakes the apostrophe in /* it's */ for the start of a string. From there on
+it confuses code with strings, and can alter string values.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Runs a query that was checked and bound, and tells the daemon its columns, its rows or its plan."""
+"""Executes a query in DuckDB, and sends the result's columns, rows or query plan to the daemon.
+
+The query must already be validated, and its files and tables must be registered with DuckDB.
+"""
 
 from __future__ import annotations
 

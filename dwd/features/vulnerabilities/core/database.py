@@ -38,7 +38,10 @@ class Head:
     count: int
     sha256: str
     by_cpe_only: bool = True
-    """Whether the database lacks CVEs to which NVD has added no CPE, as those built before release 1.2 do."""
+    """Whether the database omits CVEs that NVD has not tagged with a product identifier (CPE).
+
+    This is true of databases built before release 1.2.
+    """
 
 
 def parse_public_key(text: str) -> Ed25519PublicKey:

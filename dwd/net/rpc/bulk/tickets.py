@@ -24,7 +24,7 @@ TICKET_SECONDS = 5.0
 PART = "dwd-part"
 """The gRPC metadata key with which a call asks to be served by a specific device's process."""
 HAS_PARTS = b"\1"
-"""The greeting of a node that runs a process per device."""
+"""The first message that a server sends on a bulk socket if its node runs a separate process for each device."""
 OFFER = struct.Struct(f">H{TICKET_BYTES}s")
 SHOWN = struct.Struct(f">I{TICKET_BYTES}s")
 
@@ -58,7 +58,7 @@ class Tickets:
 
     @property
     def outstanding(self) -> bool:
-        """Whether any ticket is waiting to be shown."""
+        """Whether any issued ticket has not yet been used to open a connection."""
         return any(not redeemed.done() for _, redeemed in self._issued.values())
 
     @contextmanager

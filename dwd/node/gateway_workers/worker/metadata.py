@@ -1,7 +1,9 @@
-"""Metadata access in a worker. `MetaClient` sees the worker as a follower, and the daemon as every leader.
+"""Gives a gateway worker access to metadata through the daemon.
 
-A read asks the daemon for a read round and then reads the daemon's database. Commands are encoded here, under sessions
-of the worker's own, and the daemon routes their bytes.
+`MetaClient` treats the worker as a follower, and the daemon as the leader of every Raft group.
+
+Before a read, the worker asks the daemon to confirm that its replica is current. The worker then reads the daemon's
+database directly. The worker encodes commands in its own client sessions, and the daemon routes the encoded bytes.
 """
 
 from __future__ import annotations
@@ -42,7 +44,10 @@ class DaemonPeer:
     def __init__(
         self, line: IpcClient, board: CounterReader, databases: GuestDatabases, tasks: Tasks | None = None
     ) -> None:
-        """With `tasks`, commands are sent in batches, so the caller must validate them (`dwd.meta.admission`)."""
+        """Sets up access to the daemon. If `tasks` is given, commands are sent in batches.
+
+        With batching, the caller must validate each command first (`dwd.meta.admission`).
+        """
         self._batcher = None if tasks is None else ProposalBatcher(self._route, tasks)
         self._line, self._counters, self._databases = line, board, databases
 

@@ -1,4 +1,8 @@
-"""Detects direct edits of settings, which must equal an authenticated baseline plus the history since."""
+"""Detects settings that were edited directly, bypassing the change history.
+
+The baseline is an authenticated snapshot of the settings. Applying the later history to it must give the current
+settings.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Derives the events for job commands. Progress reports cause no events, because they come every second.
 
-Each public function is named after a command and yields that command's events. It does not apply the command.
+Each public function takes a command and yields that command's events. It does not apply the command.
 """
 
 from __future__ import annotations
@@ -113,7 +113,7 @@ def _find_subjects(reader: Reader, arguments: Mapping[str, str]) -> Iterator[str
 
 
 def _find_node_subject(reader: Reader, wanted: str) -> Iterator[str]:
-    """Yields the subject of the current or removed node with this name or ID prefix."""
+    """Finds a current or removed node by name or ID prefix, and yields the label by which events refer to it."""
     nodes = sorted(reader.rows("SELECT node, name FROM nodes UNION ALL SELECT node, name FROM removed_nodes"))
     names = [name for _, name in nodes if name == wanted]
     names = names or [name for node, name in nodes if _ID.fullmatch(wanted) and hex_id(node).startswith(wanted)]

@@ -1,9 +1,11 @@
-"""Stores drafts: writes to a strong bucket, with their data, that Paxos has not decided yet.
+"""Stores drafts, which are uncommitted writes to a strongly consistent bucket, together with their data.
+
+The regions use Paxos to decide whether each draft is committed.
 
 Invariants:
 * a draft has no replication entry, so no feed carries it, and no client can address it;
 * only `publish_value` turns a draft into an object, and only for a chosen Paxos value;
-* a proposed draft is deleted only once a chosen Paxos value has decided it, or its strong config has ended.
+* a proposed draft is deleted only once a chosen Paxos value has decided it, or its bucket's voting epoch has ended.
 """
 
 from __future__ import annotations
@@ -85,7 +87,10 @@ def receive(shard: Shard, command: MergeRemote, at: At) -> Receipt:
 
 
 def read_as_entry(reader: Reader, bucket: str, slot: Slot) -> SharedEntry | None:
-    """Returns what the replicator needs to send the draft like a version."""
+    """Builds a replication entry for a draft, so that it can be sent to other regions like an object version.
+
+    Returns None if the draft does not exist.
+    """
     draft, dot = slots.find(reader, bucket, slot), draft_stamp(slot.name)
     if draft is None:
         return None
@@ -119,7 +124,11 @@ def publish_value(shard: Shard, bucket: str, key: str, decree: Decree, at: At, *
 
 
 def drop_decided(shard: Shard, bucket: str, key: str, decree: Decree, at: At) -> None:
-    """Discards the drafts that a chosen Paxos value has decided. Call `publish_value` first."""
+    """Deletes the key's drafts whose outcome is recorded in `decree`, the value that Paxos chose.
+
+    Drafts that are too old to be decided are deleted too. Call `publish_value` first, because it needs the winning
+    draft.
+    """
     statement = "SELECT stamp FROM drafts WHERE bucket = ? AND key = ? ORDER BY stamp LIMIT ?"
     for (name,) in list(shard.tx.rows(statement, (bucket, key.encode(), STEP_ROWS))):
         if decree.is_decided_or_expired(draft_stamp(name)):
