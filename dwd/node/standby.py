@@ -14,7 +14,6 @@ from pathlib import Path
 
 from dwd.base.errors import DwError
 from dwd.base.exits import Exit, exit_code, report
-from dwd.runtime.importing import speed_up_imports
 from dwd.runtime.processes import die_with_parent
 
 
@@ -31,7 +30,9 @@ def stand_by() -> None:
 
 def _run_first_series(config: Path | None) -> int:
     """Runs the daemon of release 1.0 in standby mode, as `dwd run --standby` does in later releases."""
-    with speed_up_imports():
+    from dwd.runtime.importing import importing  # type: ignore[attr-defined]  # the name in 1.0
+
+    with importing():
         from dwd.config.load import load  # type: ignore[import-not-found]  # the path in 1.0, which runs this
         from dwd.node.main import run_daemon
 
