@@ -210,7 +210,7 @@ class _Requests:
                     stream.fail(put.call, error)
                 continue
             writing = self._tasks.spawn(self._write_batch(group, stream), name="puts")
-            writing.add_done_callback(lambda _, lease=lease: lease.give())  # type: ignore[misc]
+            writing.add_done_callback(lambda _, lease=lease: lease.release())  # type: ignore[misc]
 
     async def _write_batch(self, group: Sequence[_Put], stream: Stream) -> None:
         try:

@@ -38,7 +38,7 @@ PLANTED: dict[str, tuple[str, Any]] = {
     "order-by-clock": ("dwd.regions.strong.core.decrees.next_dot", lambda *_: 0),
     "local-listing": ("dwd.regions.strong.reader.StrongReader.settle_range", AsyncMock(return_value={})),
     "old-disks-vote": ("dwd.regions.strong.vote_recovery.VoteRecovery.require_recovered", AsyncMock()),
-    "old-disks-learn-nothing": ("dwd.meta.core.shard.strong.votes.adopt", lambda *_: None),
+    "old-disks-learn-nothing": ("dwd.meta.core.shard.strong.votes.merge_votes", lambda *_: None),
     "bytes-not-fetched": ("dwd.regions.strong.payload_transfer.PayloadTransfer.apply_chosen", AsyncMock()),
 }
 

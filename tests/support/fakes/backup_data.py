@@ -35,7 +35,7 @@ async def new_writer(target, scratch, **more):
 
 
 async def put_blobs(writer, versions):
-    for blob in await writer.blobs.lacking([block.blob for one in versions for block in one.blocks]):
+    for blob in await writer.blobs.find_missing([block.blob for one in versions for block in one.blocks]):
         await writer.blobs.put(blob, data_of(blob))
 
 
@@ -59,5 +59,5 @@ async def contents(view):
     await view.control()
     found = [one async for one in view.versions()]
     for block in (block for one in found for block in one.blocks):
-        assert await view.block(block) == data_of(block.blob)
+        assert await view.read_block(block) == data_of(block.blob)
     return found

@@ -23,4 +23,4 @@ def force_short_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
     """Makes each SHORT_BYTES of a `GivenBody` a block."""
     monkeypatch.setattr("dwd.objects.bodies.PIECE_BYTES", SHORT_BYTES)
     monkeypatch.setattr("dwd.objects.upload.UNCOUNTED_BYTES", SHORT_BYTES - 1)
-    monkeypatch.setattr("dwd.objects.upload.PARTIAL_BLOCKS", SimpleNamespace(take_now=lambda _size: None))
+    monkeypatch.setattr("dwd.objects.upload.PARTIAL_BLOCKS", SimpleNamespace(try_take=lambda _size: None))

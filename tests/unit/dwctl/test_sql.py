@@ -196,7 +196,7 @@ def test_prompt_works_when_python_lacks_readline(monkeypatch: pytest.MonkeyPatch
     monkeypatch.setitem(sys.modules, "readline", None)
     monkeypatch.setattr(sys, "stdin", io.StringIO("select 1;\n"))
     asked: list[str] = []
-    importlib.reload(prompt).converse(asked.append, Output())
+    importlib.reload(prompt).run_sql_prompt(asked.append, Output())
     assert asked == ["select 1;"]
 
 

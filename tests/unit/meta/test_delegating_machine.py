@@ -147,7 +147,7 @@ def test_space_can_be_freed_when_the_disk_is_full_after_a_death(shard: Shard, mo
 
 
 def test_split_takes_the_database_back_until_its_copy_is_finished(shard: Shard) -> None:
-    assert shard.machine.mirrors.advance([GroupId(2)])
+    assert shard.machine.mirrors.copy_next_pages([GroupId(2)])
     receipt = shard.send(put("during"))
     assert not shard.is_delegated()
     copy = shard.machine.mirrors.finish(GroupId(2))

@@ -164,10 +164,14 @@ async def test_empty_directory_is_missing_until_its_disk_returns(site, d0):
     (device,) = await site.create(d0)
     unmount(d0)
     await site.start(d0)
-    assert (site.states(device), list(d0.iterdir()), site.devices.local()[0].missing) == (["failed"], [], True)
+    assert (site.states(device), list(d0.iterdir()), site.devices.describe_devices()[0].missing) == (
+        ["failed"],
+        [],
+        True,
+    )
     mount(d0, d0)
     await site.settle()
-    assert (site.states(device), site.devices.local()[0].missing) == (["active"], False)
+    assert (site.states(device), site.devices.describe_devices()[0].missing) == (["active"], False)
 
 
 async def test_replaced_disk_is_taken_back_when_it_returns(site, d0):

@@ -49,5 +49,6 @@ def test_node_waits_for_a_layout_only_when_one_will_take_it_in() -> None:
 def test_node_is_not_ready_when_it_stays_out_of_space_and_another_has_space(
     out_of_space: tuple[str, float] | None, nodes_with_space: set[NodeId], *, is_ready: bool
 ) -> None:
-    host, shortages = Mock(out_of_space=lambda: out_of_space), Mock(find_nodes_with_space=lambda: nodes_with_space)
+    host = Mock(get_space_blockage=lambda: out_of_space)
+    shortages = Mock(find_nodes_with_space=lambda: nodes_with_space)
     assert (not why_no_space(host, shortages, OWN)) == is_ready

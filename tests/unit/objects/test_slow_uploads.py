@@ -135,7 +135,7 @@ async def test_encrypted_uploads_finish_in_shorter_blocks_when_memory_is_short(n
 
 async def test_small_upload_does_not_wait_for_the_writes_of_large_ones(node):
     writing = node.context.budgets.writing
-    async with writing.holding(writing.limit, deadline=soon()):
+    async with writing.hold(writing.limit, deadline=soon()):
         await put(node.service, BytesBody(pattern(200 * KIB)))
     assert await read(node) == pattern(200 * KIB)
 

@@ -153,10 +153,10 @@ async def test_limit_falls_while_waiters_run_late_and_rises_when_they_do_not(blo
     budget = getattr(MemoryBudgets(clock), blocks)
 
     async def wait_once(late_seconds: float) -> int:
-        lease = await budget.take(32 * MIB, deadline=budget.soon(600))
+        lease = await budget.take(32 * MIB, deadline=budget.deadline_after(600))
         waiter = Holder(budget, 1, 600)
         await settle()
-        lease.give()
+        lease.release()
         clock.advance(late_seconds)
         waiter.leave.set()
         await waiter.task

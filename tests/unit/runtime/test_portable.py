@@ -170,7 +170,7 @@ def test_copy_stops_at_its_size(system: ModuleType, descriptor: int, tmp_path: P
 
 
 def test_memory_file_has_no_name_and_can_be_shared(system: ModuleType) -> None:
-    with os.fdopen(system.memory_file("test"), "r+b", buffering=0) as file:
+    with os.fdopen(system.create_memory_file("test"), "r+b", buffering=0) as file:
         file.write(b"secret")
         with mmap.mmap(file.fileno(), 6) as mapped:
             mapped[0:1] = b"S"

@@ -155,7 +155,7 @@ async def test_latency_objective_leaves_out_the_wait_for_the_client() -> None:
     async with gateway() as running:
         with patch.object(running.server, "meter") as meter, patch.object(Transfer, "waited_seconds", 600):
             await running.call("GET", "/")
-        assert meter.served.call_args.args[-1] < 0
+        assert meter.record_success.call_args.args[-1] < 0
 
 
 async def test_work_duration_leaves_out_the_wait_for_the_client() -> None:

@@ -126,7 +126,7 @@ async def test_single_copy_is_reported_and_then_converted_at_the_pace_of_repair(
     await site.walker.work()
     before = site.walker.summarize_protection()
     assert (before.single_copy_blocks, before.underprotected_blocks, before.tolerances) == (1, 1, {(0, 0)})
-    assert (site.walker.tally().degraded, site.walker.tally().at_risk) == (0, 1)
+    assert (site.walker.get_health_counts().degraded, site.walker.tally().at_risk) == (0, 1)
     monkeypatch.setattr("dwd.blocks.devices.pacing.DevicePacer.admit", admit := AsyncMock())
     assert await site.heal() == "rs-2-2"
     assert admit.await_count == 1 + 4
@@ -141,7 +141,7 @@ async def test_nothing_waits_when_the_profile_is_explicit(site, profile, named):
     assert await site.heal() == "none"
     stored = site.walker.summarize_protection()
     assert (stored.single_copy_blocks, stored.underprotected_blocks, stored.unconverted_buckets) == (1, 0, named)
-    assert not site.walker.tally().at_risk
+    assert not site.walker.get_health_counts().at_risk
 
 
 @pytest.mark.parametrize("obstacle", ["down", "dead but unnoticed", "nearly full"])

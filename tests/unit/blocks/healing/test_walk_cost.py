@@ -68,7 +68,7 @@ def shard(tmp_path, monkeypatch):
 
 async def test_daily_pass_delays_no_count_and_resumes_after_a_restart(shard):
     assert await shard.walk(10) == 10 * PAGE
-    assert not shard.walker.uncounted()
+    assert not shard.walker.list_uncounted_shards()
     shard.restart()
     assert await shard.walk() == ROWS - 10 * PAGE
     shard.restart()
@@ -81,16 +81,16 @@ async def test_rebuild_reads_each_row_a_few_times_however_small_the_queue_is(sha
     await shard.walk()
     shard.cluster.set_health(4, DeviceHealth.DOWN)
     rows_read = await shard.walk()
-    todo = shard.walker.counting().degraded
+    todo = shard.walker.sum_counts().degraded
     assert todo > 10 * heal_queue.QUEUE_MAX
     for _ in range(ROWS):
         for item in shard.queue.take():
             del shard.rows[item.block]
-            shard.queue.done(item)
+            shard.queue.mark_done(item)
         rows_read += await shard.walk(1)
     assert len(shard.rows) == ROWS - todo
     assert rows_read <= 3 * ROWS
-    assert not shard.walker.counting().degraded
+    assert not shard.walker.sum_counts().degraded
 
 
 async def test_lost_device_causes_no_pass_once_no_row_uses_it(shard):
@@ -100,18 +100,18 @@ async def test_lost_device_causes_no_pass_once_no_row_uses_it(shard):
     shard.add(*(replace(row, layout_epoch=epoch) for row in shard.rows.values()))
     shard.restart()
     assert await shard.walk(3) == 0
-    assert shard.walker.survival("b")[0].rows_tell
+    assert shard.walker.get_failure_tolerance("b")[0].rows_tell
 
 
 async def test_dropped_block_is_queued_again(shard):
     shard.position = lambda _: 1
     shard.add(row := replace(shard.rows[bytes(16)], missing=(0,)))
     await shard.walk()
-    shard.queue.keep(())
+    shard.queue.retain_groups(())
     await shard.walk()
     assert len(shard.queue) == 0
-    shard.walker.dropped(1)
+    shard.walker.schedule_refill(1)
     await shard.walk()
     assert len(shard.queue) == 1
-    shard.walker.healed(1, row=row)
-    assert shard.walker.tally().degraded == 0
+    shard.walker.record_repair(1, row=row)
+    assert shard.walker.get_health_counts().degraded == 0

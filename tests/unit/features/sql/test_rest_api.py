@@ -224,7 +224,7 @@ async def test_each_fetch_is_judged_again_and_recorded(api: Api, monkeypatch: py
             raise PermissionDenied("objects.access_denied", "no more")
 
     def reading(requester, statement):
-        requester.remember(("file",), judge)
+        requester.register_access(("file",), judge)
         return run(requester, statement)
 
     monkeypatch.setattr(api.node.queries, "run", reading)

@@ -28,7 +28,7 @@ def modules() -> dict[str, ast.Module]:
     return {
         ".".join(path.relative_to(ROOT).with_suffix("").parts): ast.parse(text)
         for path, text in texts.items()
-        if re.search(r'(counter|gauge|histogram)\(\s*"dwd|([A-Z]|\b_[a-z_]+)\.(add|record|follow)\b', text)
+        if re.search(r'(counter|gauge|histogram)\(\s*"dwd|([A-Z]|\b_[a-z_]+)\.(add|record|include_totals)\b', text)
     }
 
 

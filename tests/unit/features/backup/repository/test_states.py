@@ -123,7 +123,7 @@ async def test_only_a_base_is_taken_when_a_file_is_lost_or_condemned(writer, tar
     first, repository = await back_up(writer, MANY[:5], 10), writer.repository
     path = target.below(folder)[0]
     target.flip(path)
-    await (target.delete(path) if lost else repository.condemn(path))
+    await (target.delete(path) if lost else repository.mark_unusable(path))
     writer = await open_writer(repository, CLUSTER)
     with pytest.raises(Corrupt, match=path):
         await back_up(writer, [], 20, tree=first.tree)

@@ -48,7 +48,7 @@ async def test_flush_takes_a_pack_over_when_its_upload_fails_or_is_cancelled(wri
             put.side_effect = hang
             first, second = tasks.create_task(blobs.flush()), tasks.create_task(blobs.flush())
             await until(lambda: put.await_count == 2)
-            assert not await blobs.lacking([b"a"])
+            assert not await blobs.find_missing([b"a"])
             assert not second.done()
         first.cancel()
     assert not await BlobWriter(writer.repository, refresh=True).find_missing([b"a"])

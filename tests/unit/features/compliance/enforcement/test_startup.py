@@ -83,7 +83,7 @@ async def test_job_needs_a_grant_before_any_request_has_come(clinic, context):
 async def test_records_keep_the_workers_due_without_a_framework(clinic, context):
     await reviews_of(context).open(60, by="operator/op")
     assert due(context) == {"reviews"}
-    await clinic.watch.seal()
+    await clinic.watch.save_baseline()
     assert due(context) == {"reviews", "sessions", "settings", "checks"}
 
 
