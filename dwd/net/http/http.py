@@ -143,7 +143,7 @@ def acknowledged_bytes(connection: socket.socket) -> int:
     """
     try:
         (count,) = _BYTES_ACKED.unpack(connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _BYTES_ACKED.size))
-    except (OSError, struct.error):  # a kernel without the counter answers with a shorter structure
+    except (OSError, ValueError, struct.error):  # a kernel without the counter answers with a shorter structure
         return 0
     return int(count)
 
@@ -152,7 +152,7 @@ def has_ack_counter(connection: socket.socket) -> bool:
     """Returns whether the kernel has the counter that `acknowledged_bytes` reads."""
     try:
         return len(connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _BYTES_ACKED.size)) == _BYTES_ACKED.size
-    except OSError:
+    except (OSError, ValueError):
         return False
 
 

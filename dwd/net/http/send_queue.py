@@ -2,6 +2,8 @@
 
 A transport reports only on bytes that it holds, and the event loop lets nobody else watch a transport's socket.
 So these sockets are watched by a second epoll instance.
+
+Hazard: a closed socket of uvloop raises ValueError instead of OSError.
 """
 
 from __future__ import annotations
@@ -44,13 +46,13 @@ def estimate_writable_bytes(connection: socket.socket) -> int:
     """Estimates how many bytes a nearly drained socket accepts at once. The kernel sizes its buffer for the link."""
     try:
         return connection.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF) // 2
-    except OSError:
+    except (OSError, ValueError):
         return 0
 
 
 def discard_on_close(connection: socket.socket) -> None:
     """Makes closing reset the connection, which frees its send queue at once."""
-    with suppress(OSError):
+    with suppress(OSError, ValueError):
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
 
 
@@ -81,7 +83,7 @@ async def wait_for_room(request: web.BaseRequest, connection: socket.socket, *, 
 
 
 def _set_low_mark(connection: socket.socket, unsent_max: int) -> None:
-    with suppress(OSError):  # the kernel wakes a writer at half of this option; 0 restores its default
+    with suppress(OSError, ValueError):  # the kernel wakes a writer at half of this option; 0 restores its default
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, 2 * unsent_max)
 
 
