@@ -2,7 +2,8 @@
 
 Downloads read at 128 kbit/s, and uploads send at 256 kbit/s. They arrive over `--ramp` seconds, and each lasts for
 `--seconds`. Every tenth download reads a whole object, and the others leave a long one unfinished. From the first
-arrival to the last departure, the fast client alternates HEAD and a PUT of 200 KiB.
+arrival to the last departure, the fast client alternates HEAD and a PUT of 200 KiB. It connects before the crowd,
+because a server cannot tell a connection that opens during a flood from the rest of that flood.
 The exit status is 1 if an aim is missed. `minio` must be on PATH.
 """
 
@@ -78,13 +79,21 @@ def plan_crowd(store: Store, options: argparse.Namespace) -> list[Client]:
     ]
 
 
-def run_fast_client(store: Store, figures: Figures, is_over: Callable[[], bool]) -> None:
-    endpoint, body, timeout = store.s3["endpoint"], os.urandom(PUT_BYTES), slow_crowd.SILENCE_SECONDS
-    targets = {"HEAD": presign(store, "HEAD", "long"), "PUT": presign(store, "PUT", "fast")}
-    connection = http.client.HTTPConnection(urlsplit(endpoint).netloc, timeout=timeout)
+def connect_fast_client(store: Store) -> http.client.HTTPConnection:
+    address, timeout = urlsplit(store.s3["endpoint"]).netloc, slow_crowd.SILENCE_SECONDS
+    connection = http.client.HTTPConnection(address, timeout=timeout)
     if store.authority:
         tls = ssl.create_default_context(cafile=store.authority)
-        connection = http.client.HTTPSConnection(urlsplit(endpoint).netloc, timeout=timeout, context=tls)
+        connection = http.client.HTTPSConnection(address, timeout=timeout, context=tls)
+    connection.connect()
+    return connection
+
+
+def run_fast_client(
+    store: Store, connection: http.client.HTTPConnection, figures: Figures, is_over: Callable[[], bool]
+) -> None:
+    endpoint, body = store.s3["endpoint"], os.urandom(PUT_BYTES)
+    targets = {"HEAD": presign(store, "HEAD", "long"), "PUT": presign(store, "PUT", "fast")}
     with closing(connection):
         while not is_over():
             for verb, url in targets.items():
@@ -112,7 +121,7 @@ def measure(store: Store, options: argparse.Namespace) -> Figures:
     s3, download_bytes = store.client(), slow_crowd.DOWNLOAD_BYTES_PER_SECOND * options.seconds
     s3.put_object(Bucket=BUCKET, Key="long", Body=b"")
     warm_at = time.monotonic() + WARM_SECONDS
-    run_fast_client(store, Figures(idle_mib=0), lambda: time.monotonic() > warm_at)
+    run_fast_client(store, connect_fast_client(store), Figures(idle_mib=0), lambda: time.monotonic() > warm_at)
     figures = Figures(idle_mib=store.memory().now_mib)  # before the large PUT, whose buffers would count as idle
     for key, size in (("whole", download_bytes), ("long", LONG_BYTES + download_bytes)):
         s3.put_object(Bucket=BUCKET, Key=key, Body=os.urandom(size))
@@ -120,10 +129,11 @@ def measure(store: Store, options: argparse.Namespace) -> Figures:
     count = len(clients) // CLIENTS_PER_PROCESS + 1
     with ProcessPoolExecutor(count, multiprocessing.get_context("spawn")) as pool:
         crowds = [pool.submit(run_crowd, clients[at::count], authority) for at in range(count)]
+        connection = connect_fast_client(store)
         time.sleep(WARM_SECONDS)
         store.forget_peak()
         began, cpu_before = time.monotonic(), store.cpu_seconds()
-        run_fast_client(store, figures, lambda: all(crowd.done() for crowd in crowds))
+        run_fast_client(store, connection, figures, lambda: all(crowd.done() for crowd in crowds))
     figures.seconds, figures.cpu_seconds = time.monotonic() - began, store.cpu_seconds() - cpu_before
     figures.peak_mib = store.memory().peaks_mib
     for crowd in crowds:
