@@ -14,7 +14,8 @@ from dwd.net.http.sockets import has_sent_nothing
 DISCARDED_BYTES_MAX = 256 * KIB
 RESERVED_MAX, RESERVED_SHARE = 64, 8
 """The slots for refusals beyond the connection limit: 1/RESERVED_SHARE of that limit, up to RESERVED_MAX."""
-SLOTS_MAX = 256
+SLOTS_MAX = 2_048
+"""A refusal holds its slot for three round trips. With few slots, distance would limit refusals before CPU does."""
 SILENT_SECONDS = 1.0
 
 

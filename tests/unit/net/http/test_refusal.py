@@ -6,7 +6,7 @@ import asyncio
 import socket
 import ssl
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, closing
+from contextlib import ExitStack, asynccontextmanager, closing
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -26,14 +26,14 @@ HOST = "127.0.0.1"
 
 @asynccontextmanager
 async def open_full_listener(
-    directory: Path, *, connections: int = 1
+    directory: Path, *, connections: int = 1, backlog: int = 6
 ) -> AsyncIterator[tuple[Listener, int, ssl.SSLContext]]:
     (certificate, key), tls, clock = self_signed(directory), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), SystemClock()
     tls.load_cert_chain(certificate, key)
     limiter = ConnectionLimiter("test", ConnectionLimits(connections=connections, per_address=1), clock)
     limiter.admit(HOST, Mock()).mark_busy()
     listener = Listener(
-        limiter, Mock(), host=HOST, port=0, clock=clock, tls=tls, plain_too=True, backlog=6, refusal=BUSY_RESPONSE
+        limiter, Mock(), host=HOST, clock=clock, tls=tls, plain_too=True, backlog=backlog, refusal=BUSY_RESPONSE
     )
     try:
         async with asyncio.timeout(8):
@@ -96,3 +96,14 @@ async def test_handshakes_of_a_crowd_do_not_evict_each_other(addresses: int, sec
         limiter.admit(f"127.0.1.{number % addresses}", cut)
     clock.advance(seconds)
     assert (limiter.admit(HOST, Mock()) is not None) == cut.called == is_evicted
+
+
+async def test_hundreds_of_distant_clients_are_refused_at_once(tmp_path, monkeypatch):
+    monkeypatch.setattr("dwd.net.http.refusal.SILENT_SECONDS", 600)
+    async with open_full_listener(tmp_path, connections=8_192, backlog=512) as (listener, port, _):
+        with ExitStack() as cleanup:
+            clients = [cleanup.enter_context(socket.create_connection((HOST, port))) for _ in range(300)]
+            await until(lambda: len(listener._slots.connections) == len(clients))
+            clients[-1].sendall(b"GET / HTTP/1.1\r\n\r\n")
+            clients[-1].setblocking(False)
+            assert await asyncio.get_running_loop().sock_recv(clients[-1], 1_024) == BUSY_RESPONSE
