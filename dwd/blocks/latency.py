@@ -209,7 +209,7 @@ class Latencies:
             read_seconds=record.seconds,
         )
 
-    def get_slow_write_seconds(self, device: DeviceId) -> float:
+    def write_slow_seconds(self, device: DeviceId) -> float:
         """Returns the time after which a write counts as slow: four times the device's p99, within bounds."""
         p99 = self._get_record(device).writes.percentile
         if p99 is None:

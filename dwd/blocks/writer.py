@@ -314,7 +314,7 @@ class _BlockWrite:
             head=encoded.heads[index],
             content=encoded.contents[index],
         )
-        sent = _Sent(index, device, began, began + writer.latencies.get_slow_write_seconds(device))
+        sent = _Sent(index, device, began, began + writer.latencies.write_slow_seconds(device))
         self._active.begin(sent, lambda: writer.fragments.put(fragment, deadline=deadline))
 
     def _find_substitute(self, index: int, *, avoid: Collection[DeviceId] = ()) -> DeviceId | None:

@@ -157,7 +157,7 @@ class ControlView:
             name, self._versions[Part.BUCKETS], lambda: self._read(lambda reader: accounts.identity_of(reader, name))
         )
 
-    def strong_config(self, bucket: str) -> Pact | None:
+    def pact(self, bucket: str) -> Pact | None:
         """Returns the bucket's configuration for strong consistency across regions, if it has one."""
         federation = self.federation()
         if federation is None or not federation.charter.pacts:
@@ -208,7 +208,7 @@ class ControlView:
             lambda: self._read(lambda reader: quotas.read_quota(reader, holder, name)),
         )
 
-    def federation_quota(self, holder: Holder, name: str) -> Quota:
+    def federal_quota(self, holder: Holder, name: str) -> Quota:
         """Returns the quota over all regions, or NO_QUOTA."""
         return self._federal_quotas.get(
             f"{holder} {name}",

@@ -11,7 +11,7 @@ import google_crc32c
 from google.protobuf.internal import api_implementation
 
 from dwd.api.admin.context import S3Listener
-from dwd.api.s3.native_crc64 import load_native_update
+from dwd.api.s3.native_crc64 import native_update
 from dwd.base.machine import Fallback, Listener
 from dwd.blocks.isal import IsalMath, fragment_math
 from dwd.features.sql.worker import landlock
@@ -71,7 +71,7 @@ def detect_fallbacks() -> tuple[Fallback, ...]:
             Fallback.SHARED_OPENSSL: not tls_transport.lacks_shared_openssl(),
             Fallback.ERASURE_CODING: isinstance(fragment_math(), IsalMath),
             Fallback.CRC32C: google_crc32c.implementation != "python",
-            Fallback.CRC64: load_native_update() is not None,
+            Fallback.CRC64: native_update() is not None,
             Fallback.PROTOBUF: api_implementation.Type() != "python",
             Fallback.MALLOC_TRIM: can_trim(),
             Fallback.TCP_INFO: has_ack_counter(connection),

@@ -201,7 +201,7 @@ async def propose(
 def _commit(
     context: Context, row: BucketRow, command: KeyedCommand, once: Once | None, deadline: float
 ) -> Awaitable[Receipt]:
-    if (pact := context.meta.view.strong_config(row.name)) and isinstance(command, Change):
+    if (pact := context.meta.view.pact(row.name)) and isinstance(command, Change):
         return require_port(context.regions.strong_writes).write(pact, row, command, once=once, deadline=deadline)
     return context.meta.keyed(command, deadline=deadline, once=once, origin=origin_for(context.meta, row))
 

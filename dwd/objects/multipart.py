@@ -305,7 +305,7 @@ async def _replay_completion(
     if completed is None or completed.etag != composite_etag([part.etag for part in parts]):
         raise _no_such_upload_error(bucket, key, upload_id)
     if is_draft(completed.version):
-        pact, writes = context.meta.view.strong_config(bucket), require_port(context.regions.strong_writes)
+        pact, writes = context.meta.view.pact(bucket), require_port(context.regions.strong_writes)
         if pact is None:
             raise _no_such_upload_error(bucket, key, upload_id)
         await writes.resume(pact, row, key, completed.version, shard_precondition(precondition), deadline=deadline)

@@ -88,7 +88,7 @@ class Quotas:
         federal = not replica and view.federation() is not None
         with_conflicts = federal and not resolving
         for holder, name in ((Holder.BUCKET, row.name), (Holder.USER, row.owner)):
-            own, shared = view.quota(holder, name), view.federation_quota(holder, name) if federal else NO_QUOTA
+            own, shared = view.quota(holder, name), view.federal_quota(holder, name) if federal else NO_QUOTA
             if own is shared is NO_QUOTA:
                 continue
             is_single_shard = holder is Holder.BUCKET and shared is NO_QUOTA and len(self._meta.holders(name)) == 1
@@ -115,7 +115,7 @@ class Quotas:
         """
         view, size = self._meta.view, 0
         for holder in ((Holder.BUCKET, row.name), (Holder.USER, row.owner)):
-            if holder in self._usage_cache and (view.quota(*holder).bytes or view.federation_quota(*holder).bytes):
+            if holder in self._usage_cache and (view.quota(*holder).bytes or view.federal_quota(*holder).bytes):
                 size = max(size, self._usage_cache[holder].conflict_bytes)
         if error.code != "meta.quota_exceeded" or not size:
             return error
@@ -125,7 +125,7 @@ class Quotas:
     async def require_room_for_part(self, row: BucketRow, size: int, *, deadline: float) -> None:
         """Raises PermissionDenied meta.quota_exceeded where unfinished uploads leave no space for a part."""
         for holder, name in ((Holder.BUCKET, row.name), (Holder.USER, row.owner)):
-            limits = (self._meta.view.quota(holder, name).bytes, self._meta.view.federation_quota(holder, name).bytes)
+            limits = (self._meta.view.quota(holder, name).bytes, self._meta.view.federal_quota(holder, name).bytes)
             bytes_max = BLOCKS_SHARE * min(filter(None, limits), default=0)
             if bytes_max and (await self._load_usage(holder, name, deadline)).packed + size > bytes_max:
                 raise PermissionDenied(
@@ -184,7 +184,7 @@ class Quotas:
         cached.bytes = sum(usage.bytes for answer in answers for usage in answer.values())
         cached.objects = sum(usage.objects for answer in answers for usage in answer.values())
         cached.packed = sum(usage.packed for answer in answers for usage in answer.values())
-        if self.abroad is not None and self._meta.view.federation_quota(holder, name) is not NO_QUOTA:
+        if self.abroad is not None and self._meta.view.federal_quota(holder, name) is not NO_QUOTA:
             with suppress(DwError):
                 remote = (await self.abroad(buckets, deadline)).items()
                 cached.abroad = {

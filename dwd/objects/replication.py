@@ -141,7 +141,7 @@ def serving_url(context: Context, bucket: str) -> str:
     federation = context.meta.view.federation()
     if federation is None or not (settings := context.meta.view.replication(bucket)).redirect:
         return ""
-    strong_config = context.meta.view.strong_config(bucket)
+    strong_config = context.meta.view.pact(bucket)
     fallbacks = [
         region
         for region in federation.charter.rank_failover_targets(federation.own)

@@ -105,7 +105,7 @@ async def delete_version(
         await context.meta.refresh_view(deadline=deadline)  # this node then knows every restore that has started
         is_covered = await restores.cover(access.row, key)
         row = await restores.unplaced(access.row, key, name, deadline=deadline)
-        if not is_covered and not context.meta.view.strong_config(bucket) and await read_row() is None:
+        if not is_covered and not context.meta.view.pact(bucket) and await read_row() is None:
             # Send no command: a restore that starts now would treat it as deleting its version, even a locked one.
             await context.gate.await_open(deadline=deadline)
             await end_write(majority, name)

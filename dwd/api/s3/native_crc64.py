@@ -13,11 +13,11 @@ from dwd.runtime.isal_library import load_isal
 
 def install() -> bool:
     """Switches CRC-64 to ISA-L. Returns False if that is unavailable, leaving the table-based code in use."""
-    update = load_native_update()
+    update = native_update()
     return update is not None and crc64.install(update)
 
 
-def load_native_update() -> Update | None:
+def native_update() -> Update | None:
     """Returns ISA-L's update function, or None if it is missing or fails a self-test."""
     if (library := load_isal("crc64_rocksoft_refl")) is None:
         return None

@@ -37,4 +37,4 @@ async def start(context: FeatureContext) -> None:
     for technique in Technique:  # Prometheus sees no increase in a series that begins with its first finding
         SUSPICIOUS.add(0, technique=technique.value)
     built = context.components
-    context.stack.callback(_OPEN.watch(lambda: built[BUILT].gauge_readings() if BUILT in built else _NONE_OPEN))
+    context.stack.callback(_OPEN.watch(lambda: built[BUILT].readings() if BUILT in built else _NONE_OPEN))

@@ -19,7 +19,7 @@ from dwd.features.backup.repository.repository import open_repository
 from dwd.features.backup.repository.targets.locations import open_target, read_aws_config
 from dwd.features.backup.restore.bootstrap import ORIGIN, BootstrapSpec
 from dwd.features.backup.restore.core.spec import RestoreSpec, parse_spec
-from dwd.features.backup.restore.source import open_requested_view
+from dwd.features.backup.restore.source import requested_view
 from dwd.meta.core.control.remotes import AUTHORITY_BYTES_MAX
 from dwd.meta.core.control.rows import KeySource, RemoteRow
 from dwd.net.keys.remote_keys import encode_remote_keys
@@ -48,7 +48,7 @@ def build_restore_request(location: str, identity: Path | None, options: Mapping
 async def _read_repository_secret(location: str, identity: Identity, spec: RestoreSpec) -> bytes:
     async with open_target(location) as target:
         repository = await open_repository(target, identity, scratch=Path(tempfile.gettempdir()))
-        await (await open_requested_view(Reader(repository), spec)).control()
+        await (await requested_view(Reader(repository), spec)).control()
         return repository.key.secret
 
 

@@ -48,7 +48,7 @@ class PayloadTransfer:
 
         federation = quorums.federation()
         needed, others = (
-            bucket_config.required_copies(federation.charter, pact, federation.own) - 1,
+            bucket_config.copies(federation.charter, pact, federation.own) - 1,
             quorums.other_holders(pact),
         )
         done, why = await quorums.run_until_quorum(
@@ -64,7 +64,7 @@ class PayloadTransfer:
                 ),
             )
 
-    async def apply_chosen(self, pact: Pact, chosen: EnactDecree, *, deadline: float) -> None:
+    async def show(self, pact: Pact, chosen: EnactDecree, *, deadline: float) -> None:
         """Applies a chosen value locally, fetching its data if needed, so that clients see it or a later one.
 
         Raises Unavailable geo.bytes_away. Its field `lost` means that none of the remaining regions has the data.

@@ -110,7 +110,7 @@ class Proposer:
             if all(reply.granted for reply in replies):
                 top = decrees.newest([reply.vote for reply in replies])
                 before = top.decree if top.accepted else local.shown
-                decree = before if motion is None else decrees.apply_proposal(before, motion)
+                decree = before if motion is None else decrees.amended(before, motion)
                 if decree != before:
                     moved()
                 if not (highest := await self._run_accept_phase(pact, replace(vote, decree=decree), deadline)):

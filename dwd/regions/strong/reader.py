@@ -45,7 +45,7 @@ class StrongReader:
             return
         chosen = await self._proposer.read_chosen(pact, key, ballot_min=ballot_min, deadline=deadline)
         if chosen is not None and await self._find_unapplied(pact, [KeyNews(key=key, ballot=chosen.ballot)], deadline):
-            await self._payloads.apply_chosen(pact, chosen, deadline=deadline)
+            await self._payloads.show(pact, chosen, deadline=deadline)
 
     async def settle_range(self, pact: Pact, prefix: str, after: str, *, deadline: float) -> dict[str, Unavailable]:
         """Applies the chosen values of a key range locally. Returns an error for each key whose data is unreachable."""

@@ -110,7 +110,7 @@ class StrongReconciler:
             await self._meta.shard(group, SweepPacts(), deadline=deadline)
         more = chores.sweep
         for old in chores.drafts:
-            pact = self._meta.view.strong_config(old.bucket)
+            pact = self._meta.view.pact(old.bucket)
             if pact is not None and pact.state is PactState.ACTIVE:
                 motion = Motion(draft=old.draft, withdrawn=True)
                 chosen = await self._proposer.decide(pact, old.key, motion, deadline=deadline)

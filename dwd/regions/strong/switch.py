@@ -91,7 +91,7 @@ class Switch:
     async def finish(self, bucket: str, *, patience_seconds: float, deadline: float) -> str:
         """Advances the bucket's strong config until it is active or over. Returns what still blocks it, if anything."""
         limit = self._clock.monotonic() + patience_seconds
-        while (pact := self._meta.view.strong_config(bucket)) and pact.state is not PactState.ACTIVE:
+        while (pact := self._meta.view.pact(bucket)) and pact.state is not PactState.ACTIVE:
             if obstacle := await self.advance(pact, deadline=deadline):
                 if self._clock.monotonic() >= limit:
                     return obstacle

@@ -113,7 +113,7 @@ class UnusedVotes:
         if (limit := DELETED_KEYS_MAX.of(view.topology())) or (row := view.bucket(pact.bucket)) is None:
             return limit
         holders = ((Holder.BUCKET, row.name), (Holder.USER, row.owner))
-        quotas = [find(*holder) for holder in holders for find in (view.quota, view.federation_quota)]
+        quotas = [find(*holder) for holder in holders for find in (view.quota, view.federal_quota)]
         if all(quota == NO_QUOTA for quota in quotas):
             return 0
         return max(DEFAULT_ROWS, min((quota.objects for quota in quotas if quota.objects), default=0))

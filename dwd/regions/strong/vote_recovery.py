@@ -71,7 +71,7 @@ class VoteRecovery:
         self._meta, self._quorums, self._clock = meta, quorums, clock
         self._recalls: defaultdict[int, _RecoveryState] = defaultdict(_RecoveryState)
 
-    async def require_recovered(self, pact: Pact) -> None:
+    async def require(self, pact: Pact) -> None:
         """Waits briefly until this region may vote. Raises Unavailable geo.relearning otherwise."""
         while obstacle := await self.find_blocker(pact):
             if self._clock.monotonic() >= self._recalls[pact.era].grace_until:

@@ -49,14 +49,12 @@ class Voter:
         self._quorums.serve(AskVotes, self._list_votes)
 
     async def _report_vote(self, asking: Region, request: AskVote) -> KeyVote:
-        await self._memory.require_recovered(
-            self._validate_request(asking, request, request.query.bucket, request.query.era)
-        )
+        await self._memory.require(self._validate_request(asking, request, request.query.bucket, request.query.era))
         return await self._read_vote(request.query)
 
     async def _vote(self, asking: Region, request: AskToVote) -> VoterReply:
         command = request.command
-        await self._memory.require_recovered(self._validate_request(asking, request, command.bucket, command.era))
+        await self._memory.require(self._validate_request(asking, request, command.bucket, command.era))
         receipt = await self._meta.keyed(command, deadline=self._quorums.new_deadline())
         if command.decree is not None or not receipt.existed:
             return VoterReply(granted=receipt.existed, vote=KeyVote(promised=receipt.promised_ballot))
@@ -73,7 +71,7 @@ class Voter:
 
     async def _list_changed_keys(self, asking: Region, request: AskNews) -> NewsPage:
         query, deadline = request.query, self._quorums.new_deadline()
-        await self._memory.require_recovered(self._validate_request(asking, request, query.bucket, query.era))
+        await self._memory.require(self._validate_request(asking, request, query.bucket, query.era))
         for group, shown in group_by_shard(self._meta, query.bucket, request.shown).items():
             command = ClearNews(bucket=query.bucket, era=query.era, region=asking.number, news=tuple(shown))
             await self._meta.shard(group, command, deadline=deadline)

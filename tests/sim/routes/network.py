@@ -67,7 +67,7 @@ class SimRoutes(Routes):
         nobody = Credential(cluster_id=CLUSTER, authority=b"", certificate=b"", key=b"")
         super().__init__(endpoint.node, nobody, directory, members=direct.keys, clock=VirtualClock())
         self.channels: Any = self
-        self.find_address = self.address
+        self.leads_to = self.address
         self.silence = SilenceDetector(partial(self.schedule_probe, suddenly=True))
         self._connections: dict[NodeId, Connection] = {}
 

@@ -9,8 +9,8 @@ from unittest.mock import AsyncMock
 import pytest
 
 from dwd.meta.core.shard.strong.rows import Decree, KeyVote
-from dwd.meta.core.shard.strong.votes import compute_next_vote
-from dwd.regions.strong.core.decrees import Motion, apply_proposal
+from dwd.meta.core.shard.strong.votes import voted
+from dwd.regions.strong.core.decrees import Motion, amended
 from tests.history.record import is_acknowledged
 from tests.sim.strong.run import run
 
@@ -18,28 +18,28 @@ SEEDS_MAX = 40
 
 
 def _faithless(vote: KeyVote, ballot: int, decree: Decree | None) -> KeyVote | None:
-    return compute_next_vote(vote if decree is None else replace(vote, promised=0), ballot, decree)
+    return voted(vote if decree is None else replace(vote, promised=0), ballot, decree)
 
 
 def _forgetful(decree: Decree, motion: Motion) -> Decree:
     others = tuple(one for one in decree.verdicts if one.draft != motion.draft)
-    return apply_proposal(
+    return amended(
         replace(decree, verdicts=others), replace(motion, withdrawn=motion.withdrawn and others == decree.verdicts)
     )
 
 
 PLANTED: dict[str, tuple[str, Any]] = {
-    "promise-broken": ("dwd.meta.core.shard.strong.votes.compute_next_vote", _faithless),
+    "promise-broken": ("dwd.meta.core.shard.strong.votes.voted", _faithless),
     "minority-decides": ("dwd.regions.strong.core.bucket_config.quorum", lambda *_: 1),
-    "bytes-in-one-region": ("dwd.regions.strong.core.bucket_config.required_copies", lambda *_: 1),
+    "bytes-in-one-region": ("dwd.regions.strong.core.bucket_config.copies", lambda *_: 1),
     "first-vote-counts": ("dwd.regions.strong.core.decrees.newest", lambda votes: votes[0]),
     "unchosen-is-read": ("dwd.regions.strong.core.decrees.is_chosen", lambda _: True),
-    "draft-judged-twice": ("dwd.regions.strong.core.decrees.apply_proposal", _forgetful),
+    "draft-judged-twice": ("dwd.regions.strong.core.decrees.amended", _forgetful),
     "order-by-clock": ("dwd.regions.strong.core.decrees.next_dot", lambda *_: 0),
     "local-listing": ("dwd.regions.strong.reader.StrongReader.settle_range", AsyncMock(return_value={})),
-    "old-disks-vote": ("dwd.regions.strong.vote_recovery.VoteRecovery.require_recovered", AsyncMock()),
-    "old-disks-learn-nothing": ("dwd.meta.core.shard.strong.votes.merge_votes", lambda *_: None),
-    "bytes-not-fetched": ("dwd.regions.strong.payload_transfer.PayloadTransfer.apply_chosen", AsyncMock()),
+    "old-disks-vote": ("dwd.regions.strong.vote_recovery.VoteRecovery.require", AsyncMock()),
+    "old-disks-learn-nothing": ("dwd.meta.core.shard.strong.votes.adopt", lambda *_: None),
+    "bytes-not-fetched": ("dwd.regions.strong.payload_transfer.PayloadTransfer.show", AsyncMock()),
 }
 
 

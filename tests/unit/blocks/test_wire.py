@@ -50,7 +50,7 @@ def store_over(cluster: MemoryCluster, remote: RemoteFragments) -> ErasureBlockS
 async def test_blocks_of_every_size_travel_when_nodes_speak_grpc(tmp_path: Path) -> None:
     async with wired(tmp_path) as (cluster, remote, _, _renew):
         store = store_over(cluster, remote)
-        store.latencies.get_slow_write_seconds = lambda _: 60.0  # type: ignore[method-assign]  # a busy machine is no fault
+        store.latencies.write_slow_seconds = lambda _: 60.0  # type: ignore[method-assign]  # a busy machine is no fault
         sizes = [1, 100, 65_537, 131_071, 131_072, 600_001, 2_000_001]
 
         async def one(size: int) -> None:
@@ -67,7 +67,7 @@ async def test_blocks_of_every_size_travel_when_nodes_speak_grpc(tmp_path: Path)
 async def test_no_fragment_is_lost_when_the_certificate_is_renewed_under_way(tmp_path: Path) -> None:
     async with wired(tmp_path) as (cluster, remote, _, renew):
         store = store_over(cluster, remote)
-        store.latencies.get_slow_write_seconds = lambda _: 60.0  # type: ignore[method-assign]  # a busy machine is no fault
+        store.latencies.write_slow_seconds = lambda _: 60.0  # type: ignore[method-assign]  # a busy machine is no fault
         seen = set()
 
         async def one(number: int) -> None:
@@ -281,7 +281,7 @@ async def test_trace_has_the_time_of_the_other_nodes_device_or_its_error(tmp_pat
 async def test_write_succeeds_when_all_routes_change_under_it(tmp_path: Path, size: int) -> None:
     async with wired(tmp_path) as (cluster, remote, _, _renew):
         store, channels = store_over(cluster, remote), remote._channels
-        store.latencies.get_slow_write_seconds = lambda _: 60.0
+        store.latencies.write_slow_seconds = lambda _: 60.0
         known = channels._directory.known
         sound = dict(known)
         with socket.create_server(("127.0.0.1", 0)) as silent:

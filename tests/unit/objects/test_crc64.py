@@ -6,11 +6,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dwd.api.s3.native_crc64 import load_native_update
+from dwd.api.s3.native_crc64 import native_update
 from dwd.objects.core import crc64
 
 CHECK = 0xAE8B14860A799888
-NATIVE = load_native_update() or crc64.table_update
+NATIVE = native_update() or crc64.table_update
 
 
 @pytest.mark.parametrize("update", [crc64.table_update, NATIVE])

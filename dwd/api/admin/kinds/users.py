@@ -152,7 +152,7 @@ class UserHandler(Handler[UserEntry]):
 
     def _decode(self, row: UserRow) -> UserEntry:
         attributes = self.view.iam(Entity.USER, row.name)
-        shared = self.view.federation_quota(Holder.USER, row.name) if self.view.federation() else NO_QUOTA
+        shared = self.view.federal_quota(Holder.USER, row.name) if self.view.federation() else NO_QUOTA
         return UserEntry(
             admin=row.admin,
             enabled=row.standing is Standing.ENABLED,

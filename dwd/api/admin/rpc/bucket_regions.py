@@ -76,7 +76,7 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
         """Turns strong consistency on or off, and returns what the switch is still waiting for."""
         switch, strong_config = (
             self._context.regions.strong,
-            self._context.regions.objects.meta.view.strong_config(bucket),
+            self._context.regions.objects.meta.view.pact(bucket),
         )
         if level is Consistency.STRONG:
             await switch.turn_on(bucket, settings, deadline=deadline)
@@ -95,7 +95,7 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
         if not request.relearn_without:
             return
         regions = self._context.regions
-        strong_config = regions.objects.meta.view.strong_config(request.bucket)
+        strong_config = regions.objects.meta.view.pact(request.bucket)
         if strong_config is None:
             raise InvalidArgument(
                 "geo.invalid_level", f"bucket {request.bucket} does not use strong consistency, so it has no voters"
@@ -115,7 +115,7 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
         self, bucket: str, federation: Federation, settings: Replication, level: Consistency | None
     ) -> None:
         strong_config, reason = (
-            self._context.regions.objects.meta.view.strong_config(bucket),
+            self._context.regions.objects.meta.view.pact(bucket),
             "it does not use strong consistency",
         )
         if level is Consistency.STRONG or (
@@ -137,7 +137,7 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
         federation, settings = await self._read_replication(bucket)
         regions, config = self._context.regions, federation.charter
         info = _build_info(regions.objects.meta.view, bucket, federation, settings)
-        if strong_config := regions.objects.meta.view.strong_config(bucket):
+        if strong_config := regions.objects.meta.view.pact(bucket):
             if strong_config.state is not PactState.ACTIVE and not waits_for:
                 waits_for = await regions.strong.find_blocker(strong_config, deadline=self._context.deadline())
             survives, survival = bucket_config.assess_region_loss(config, strong_config)

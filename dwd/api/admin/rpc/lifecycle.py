@@ -118,12 +118,12 @@ async def read_quota(context: AdminContext, holder: Holder, name: str, *, all_re
             [] if fetch_remote_usage is None else list((await fetch_remote_usage(buckets, deadline)).values())
         )
         return QuotaView(
-            quota=meta.view.federation_quota(holder, name),
+            quota=meta.view.federal_quota(holder, name),
             bytes=sizes + sum(entry.bytes for entry in remote_usage if entry),
             objects=objects + sum(entry.objects for entry in remote_usage if entry),
             uncounted=remote_usage.count(None),
         )
-    has_global_quota = meta.view.federation_quota(holder, name) != NO_QUOTA
+    has_global_quota = meta.view.federal_quota(holder, name) != NO_QUOTA
     return QuotaView(
         quota=meta.view.quota(holder, name), bytes=sizes, objects=objects, also_over_all_regions=has_global_quota
     )
@@ -138,7 +138,7 @@ async def set_quota(
     meta, deadline = context.meta, context.deadline()
     while True:  # until the deadline; the record must name the quota that this change has really replaced
         await meta.refresh_view(deadline=deadline)
-        before = meta.view.federation_quota(holder, name) if all_regions else meta.view.quota(holder, name)
+        before = meta.view.federal_quota(holder, name) if all_regions else meta.view.quota(holder, name)
         replaces = before if meta.version(CONTROL_GROUP) >= REPLACES_VERSION else None
         command = SetQuota(holder=holder, name=name, quota=quota, all_regions=all_regions, replaces=replaces)
         try:

@@ -166,17 +166,17 @@ class BucketHandler(Handler[Bucket]):
                 fields[key] = self._decode(key, documents[codec.kind])
         if NOTIFICATION in documents:
             fields |= decode_notifications(documents[NOTIFICATION])
-        for key, read_quota in (("quota", self.view.quota), ("quota_all_regions", self.view.federation_quota)):
+        for key, read_quota in (("quota", self.view.quota), ("quota_all_regions", self.view.federal_quota)):
             if (quota := read_quota(Holder.BUCKET, row.name)).bytes or quota.objects:
                 fields[key] = BucketQuota(bytes=quota.bytes, objects=quota.objects)
-        if REPLICATION in documents or self.view.strong_config(row.name):
+        if REPLICATION in documents or self.view.pact(row.name):
             fields["replication"] = self._read_replication(row.name)
         return Bucket(**fields)
 
     def _read_replication(self, name: str) -> BucketReplication:
         stored = asdict(self.view.replication(name))
         stored["rules"] = [rule | {"tags": dict(rule["tags"])} for rule in stored["rules"]]
-        if self.view.strong_config(name):
+        if self.view.pact(name):
             stored["consistency"] = Consistency.STRONG
         return BucketReplication(**{key: stored[key] for key in BucketReplication.model_fields})
 

@@ -184,8 +184,8 @@ class _BackupSource:
         async with _as_retryable(self._source.dr, self._deadline):
             writer = VersionWriter(self._source, self._row, self._propose, self._budget)
             async for first in iter_latest_pending(self._source, [self._item]):
-                await writer.restore_missing([fitted(first, self._row, self._source.spec.versions)])
-            await writer.restore_missing([self._item])
+                await writer.fill([fitted(first, self._row, self._source.spec.versions)])
+            await writer.fill([self._item])
 
     async def _propose(self, group: GroupId, command: ShardCommand) -> Receipt:
         return await self._source.dr.meta.shard(

@@ -36,7 +36,7 @@ from dwd.features.backup.restore.planner import (
 )
 from dwd.features.backup.restore.progress import clear_pending_state, manual_steps, pending_restores
 from dwd.features.backup.restore.settings import Settings
-from dwd.features.backup.restore.source import Source, open_requested_view
+from dwd.features.backup.restore.source import Source, requested_view
 from dwd.features.backup.restore.sources import Sources
 from dwd.features.backup.restore.verifier import RestoreVerifier, add_saved_versions
 from dwd.features.backup.restore.version_writer import VersionWriter, iter_latest_pending
@@ -110,12 +110,12 @@ class RestoreKind:
         """Opens the requested backup state. If the archive ends too early, flushes it and tries once more."""
         reader = await self._sources.reader(spec.repo)
         try:
-            return await open_requested_view(reader, spec)
+            return await requested_view(reader, spec)
         except NotFound as error:
             if spec.at is None or error.code != "repository.not_covered":
                 raise
             await self._flush(spec.repo, spec.at)
-            return await open_requested_view(reader, spec)
+            return await requested_view(reader, spec)
 
     async def _plan(self, spec: RestoreSpec, view: View) -> JobPlan:
         earlier = await attempts.find_earlier_attempts(self._dr, spec)
@@ -226,7 +226,7 @@ class RestoreKind:
         for attempt in await attempts.list_ended_attempts(dr, spec, before=job.id) if spec.fresh else ():
             await attempts.end_attempt(dr, attempt.job)
         await repo_lock.acquire_shared(dr, spec.repo, job)
-        view = await open_requested_view(await self._sources.reader(spec.repo), spec)
+        view = await requested_view(await self._sources.reader(spec.repo), spec)
         manifest = view.manifest
         entire = spec.versions is VersionChoice.ALL and spec.scope.covers(manifest.scope.bucket, manifest.scope.prefix)
         record = Restoration(
@@ -321,11 +321,11 @@ class RestoreKind:
     async def _write_items(self, job: RunningJob, source: Source, row: BucketRow, items: Sequence[Item]) -> None:
         async for first in iter_latest_pending(source, items):
             row = await self._prepare_bucket(job, source, [first]) or row
-            await VersionWriter(source, row, job.shard, self._sources.budget).restore_missing(
+            await VersionWriter(source, row, job.shard, self._sources.budget).fill(
                 [fitted(first, row, source.spec.versions)]
             )
         writer = VersionWriter(source, row, job.shard, self._sources.budget)
-        await writer.restore_missing(items)
+        await writer.fill(items)
         if source.spec.overwrite:
             await writer.overwrite(items)
 

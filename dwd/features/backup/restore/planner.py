@@ -98,7 +98,7 @@ async def plan_restore(source: Source) -> JobPlan:
 
 def require_restorable(view: ControlView, bucket: str) -> None:
     """Raises if the bucket is strongly consistent, or if this region does not hold all of its data."""
-    if view.strong_config(bucket):
+    if view.pact(bucket):
         message = f"bucket {bucket} is `strong`: its regions vote on every write, and a restore would bypass that vote"
         raise SafetyRefused(
             "restore.strong", message, hint="restore to another bucket with --to-bucket, or turn `strong` off"

@@ -159,7 +159,7 @@ class Source:
             yield item
 
 
-async def open_requested_view(reader: Reader, spec: RestoreSpec) -> View:
+async def requested_view(reader: Reader, spec: RestoreSpec) -> View:
     """Opens the view that the spec requests. Raises NotFound, Corrupt."""
     scope = spec.scope if spec.scope.bucket else None
     if not spec.backup:

@@ -18,7 +18,7 @@ from dwd.features.backup.restore.attempts import RESTORES_MAX, list_open_restore
 from dwd.features.backup.restore.core.spec import parse_spec
 from dwd.features.backup.restore.history import Earlier, Restoration, record_of
 from dwd.features.backup.restore.planner import BEGIN
-from dwd.features.backup.restore.source import Source, open_requested_view
+from dwd.features.backup.restore.source import Source, requested_view
 from dwd.runtime.budget import ByteBudget
 
 BLOCK_BYTES_MAX = 32 * MIB
@@ -80,7 +80,7 @@ class Sources:
         try:
             if not chosen:
                 spec = parse_spec(arguments)
-                view = await open_requested_view(await self.reader(spec.repo), spec)
+                view = await requested_view(await self.reader(spec.repo), spec)
                 return Source(self.dr, spec, view, job=JobId(0), started=FOR_EVER, earlier=Earlier())
             source = await self.open(await record_of(self.dr, job), arguments)
         except DwError as error:

@@ -55,7 +55,7 @@ class VersionWriter:
         self._dr = source.dr
         self._uncommitted: set[StoredBlock] = set()
 
-    async def restore_missing(self, items: Sequence[Item]) -> None:
+    async def fill(self, items: Sequence[Item]) -> None:
         """Restores the items whose version slots are empty."""
         inspected = await self._source.inspect(self._row.name, [item.version_lookup for item in items])
         pairs = zip(items, inspected, strict=True)

@@ -179,7 +179,7 @@ class Classifier:
     async def _plan_change(self, bucket: str, edit: Edit) -> tuple[Change, _Stored]:
         old = await self._read_stored(bucket)
         after = edit(old.value)
-        if after.has_retention_or_hold and self._context.meta.view.strong_config(bucket):
+        if after.has_retention_or_hold and self._context.meta.view.pact(bucket):
             raise strong_unsupported_error(bucket, "retention and legal holds")
         gains_lock = after.has_retention_or_hold and old.row is not None and not old.row.object_lock
         return Change(bucket=bucket, before=old.value, after=after, gains_lock=gains_lock), old

@@ -150,7 +150,7 @@ class QueryService:
         """Returns the queries that wait or run."""
         return [replace(run.entry, seconds=self._clock.monotonic() - run.began) for run in self._open]
 
-    def gauge_readings(self) -> list[tuple[float, dict[str, str]]]:
+    def readings(self) -> list[tuple[float, dict[str, str]]]:
         """Returns the numbers of running and waiting queries, with their metric labels."""
         running = self._slots.running
         return [(running, {"state": State.RUNNING.value}), (len(self._open) - running, {"state": State.WAITING.value})]

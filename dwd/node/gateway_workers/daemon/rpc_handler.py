@@ -73,7 +73,7 @@ class WorkerRpcHandler:
             addresses={
                 node: route
                 for node in network.membership.get_committed_addresses()
-                if (route := network.channels.find_address(node))
+                if (route := network.channels.leads_to(node))
             },
             groups={group: (databases.generation_number(group), databases.version(group)) for group in sound},
             objectives=self._server.meter.objectives,

@@ -191,7 +191,7 @@ class Gateway:
         traffic = meter.take(KEY_CHARACTERS_MAX)
         full = meter.has_more() or sum(len(line) for _, line in lines) >= LOG_BYTES_MAX
         silent, self._silent = frozenset(self._silent), set()
-        self._channels.expect_loss(*filter(None, map(self._channels.find_address, silent)))
+        self._channels.expect_loss(*filter(None, map(self._channels.leads_to, silent)))
         self._idle_heartbeats = 0 if self._server.active or self._leaving else self._idle_heartbeats + 1
         return WorkerReport(
             metrics=self._tally.take(),

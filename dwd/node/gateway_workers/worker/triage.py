@@ -108,11 +108,9 @@ class Triage:
             settings.consistency in {Consistency.LOCAL, Consistency.EVENTUAL}
             and settings.rpo_guard is RpoGuard.OFF
             and not settings.read_through
-            and view.strong_config(row.name) is None
+            and view.pact(row.name) is None
             and not open_seeding(view, federation.own, settings, row.name)
-            and view.federation_quota(Holder.BUCKET, row.name)
-            is view.federation_quota(Holder.USER, row.owner)
-            is NO_QUOTA
+            and view.federal_quota(Holder.BUCKET, row.name) is view.federal_quota(Holder.USER, row.owner) is NO_QUOTA
         )
 
 

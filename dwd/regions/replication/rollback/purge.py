@@ -65,11 +65,7 @@ class Purge:
         """Deletes the local versions that the peer has deleted. Raises DwError if the purge must be retried."""
         view, name = self.meta.view, self.row.name
         settings = view.replication(name)
-        if (
-            (pact := view.strong_config(name))
-            and pact.state is not PactState.OPENING
-            and settings.is_stored_in(self.peer)
-        ):
+        if (pact := view.pact(name)) and pact.state is not PactState.OPENING and settings.is_stored_in(self.peer):
             await self._with_voter(pact).withdraw_unvoted(pact)
         if not (settings.is_stored_in(self.own) and settings.is_full_replica(self.peer)):
             return
@@ -188,7 +184,7 @@ class Purge:
             overruled = {
                 entry: held.dot for entry, held in pairs if held.has_overruled(entry) and not self._predates_peer(entry)
             }
-            if overruled and not self.meta.view.strong_config(self.row.name):
+            if overruled and not self.meta.view.pact(self.row.name):
                 await self._keep_conflicts_resolved(overruled)
 
     async def _keep_conflicts_resolved(self, overruled: Mapping[Sighting, Stamp]) -> None:
@@ -233,7 +229,7 @@ class Purge:
         return entry.delivery is Delivery.ACKNOWLEDGED or sent_later
 
     async def _delete(self, gone: Sequence[Sighting]) -> None:
-        if pact := self.meta.view.strong_config(self.row.name):
+        if pact := self.meta.view.pact(self.row.name):
             # An initialized replica learns all deletions from votes. Other regions fail here until they are finalized.
             if self.meta.version(CONTROL_GROUP) >= DROP_COPIES_VERSION or not await self._has_initial_data(pact):
                 await self._withdraw(Copy(slot=entry.slot, changed=entry.changed, withdrawn=True) for entry in gone)

@@ -68,7 +68,7 @@ def quorum(charter: FederationConfig, pact: Pact) -> int:
     return min(pact.majority, len(voters(charter, pact))) if pact.state is PactState.CLOSING else pact.majority
 
 
-def required_copies(charter: FederationConfig, pact: Pact, writer: Region) -> int:
+def copies(charter: FederationConfig, pact: Pact, writer: Region) -> int:
     """Returns how many regions, including the writer, must store the data of a write.
 
     Fenced regions do not count, but a fenced writer still needs a second region.

@@ -59,7 +59,7 @@ def is_chosen(majority: Sequence[KeyVote]) -> bool:
     return top.chosen == top.accepted or all(vote.promised == vote.accepted == top.accepted for vote in majority)
 
 
-def apply_proposal(decree: Decree, motion: Motion) -> Decree:
+def amended(decree: Decree, motion: Motion) -> Decree:
     """Returns the value after deciding the proposal. A rejection is recorded too, so the draft can be discarded."""
     if decree.is_decided_or_expired(motion.draft):
         return decree

@@ -27,7 +27,7 @@ def unsupported(*_arguments: object) -> int:
     [
         (Fallback.ERASURE_CODING, "dwd.node.installation.fragment_math", PyeclibMath),
         (Fallback.CRC32C, "google_crc32c.implementation", "python"),
-        (Fallback.CRC64, "dwd.node.installation.load_native_update", lambda: None),
+        (Fallback.CRC64, "dwd.node.installation.native_update", lambda: None),
         (Fallback.PROTOBUF, "google.protobuf.internal.api_implementation.Type", lambda: "python"),
         (Fallback.GATHERED_WRITES, "dwd.node.installation.os", SimpleNamespace()),
         (Fallback.MALLOC_TRIM, "dwd.runtime.allocator.LIBRARY", SimpleNamespace()),

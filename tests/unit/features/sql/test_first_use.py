@@ -27,8 +27,8 @@ async def test_workers_are_due_and_woken_when_the_query_service_is_built(tmp_pat
 
         queries = wiring.query_service(context)
 
-        assert idle == queries.gauge_readings()
+        assert idle == queries.readings()
         woken = [call.args[0] for call in context.workers.wake.call_args_list]
         assert woken == [spec.name for spec in FEATURE.workers if spec.when(context)] == ["sql.usage", "sql.watch"]
-        queries.gauge_readings = lambda: 7
+        queries.readings = lambda: 7
         assert open_queries() == 7

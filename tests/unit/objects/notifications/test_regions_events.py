@@ -22,7 +22,7 @@ from dwd.meta.core.shard.replication.rows import Content
 from dwd.meta.core.shard.strong.commands import DropDraft, EnactDecree
 from dwd.meta.core.shard.strong.rows import Decree
 from dwd.meta.core.versions import NEWEST, OLDEST
-from dwd.regions.strong.core.decrees import Motion, apply_proposal
+from dwd.regions.strong.core.decrees import Motion, amended
 from tests.support.fakes.meta_group import Group
 
 HERE, THERE = RegionId(1), RegionId(2)
@@ -91,7 +91,7 @@ def enact(shard: Group, decree: Decree) -> None:
 def test_replicated_change_is_one_event_when_it_arrives_twice(shard: Group) -> None:
     decree = Decree()
     for etag in ("a", "b", None):
-        decree = apply_proposal(decree, remote(shard, etag, decree.dot))
+        decree = amended(decree, remote(shard, etag, decree.dot))
         replicate(shard, decree)
         replicate(shard, decree)
     assert told(shard) == ["a", "b", ""]
@@ -101,7 +101,7 @@ def test_chosen_writes_are_told_in_their_order_when_only_the_last_is_shown(stron
     last, decree = own(strong, "last"), Decree()
     refused = own(strong, "refused", if_match=("other",))
     for motion in (own(strong, None), own(strong, "first"), refused, own(strong, None), last):
-        decree = apply_proposal(decree, motion)
+        decree = amended(decree, motion)
     assert told(strong) == []
     enact(strong, decree)
     enact(strong, decree)
@@ -112,7 +112,7 @@ def test_chosen_writes_are_told_in_their_order_when_only_the_last_is_shown(stron
 def test_order_is_that_of_the_votes_when_replication_comes_before_the_verdict(strong: Group, order: list[str]) -> None:
     motions, decree = {"own": own(strong, "own"), "remote": remote(strong, "remote")}, Decree()
     for name in order:
-        decree = apply_proposal(decree, motions[name])
+        decree = amended(decree, motions[name])
         if name == "remote":
             replicate(strong, decree)
     enact(strong, decree)
@@ -121,6 +121,6 @@ def test_order_is_that_of_the_votes_when_replication_comes_before_the_verdict(st
 
 def test_replicated_write_is_told_when_the_draft_before_it_is_given_up(strong: Group) -> None:
     motion = own(strong, "own")
-    replicate(strong, apply_proposal(Decree(), remote(strong, "remote")))
+    replicate(strong, amended(Decree(), remote(strong, "remote")))
     strong.send(DropDraft(bucket="b", key="k", draft=motion.draft))
     assert told(strong) == ["remote"]

@@ -41,7 +41,7 @@ def apply(shard: Shard, command: commands.StrongCommand, at: At) -> Receipt:
         case commands.ClearNews():
             votes.delete_ballot_notices(shard.tx, command)
         case commands.AdoptVotes():
-            votes.merge_votes(shard.tx, command, at)
+            votes.adopt(shard.tx, command, at)
         case commands.MarkPact():
             bucket_configs.set_flag(shard.tx, command, at)
         case commands.SweepPacts():

@@ -35,7 +35,7 @@ The limit is generous, so that a region with a slow clock can still read.
 """
 
 
-def compute_next_vote(vote: KeyVote, ballot: int, decree: Decree | None) -> KeyVote | None:
+def voted(vote: KeyVote, ballot: int, decree: Decree | None) -> KeyVote | None:
     """Returns the acceptor's state after a promise, or after accepting `decree`. Returns None for a rejection."""
     if decree is None:
         return replace(vote, promised=ballot) if ballot > vote.promised else None
@@ -50,7 +50,7 @@ def cast_vote(tx: Tx, command: CastVote, at: At) -> Receipt:
     _validate_ballot(command.ballot, command.decree or Decree(), at)
     check_clock_skew(command.draft, at.stamp)
     before = find(tx, pact.era, command.key)
-    after = compute_next_vote(before, command.ballot, command.decree)
+    after = voted(before, command.ballot, command.decree)
     if after is None:
         return Receipt(index=at.index, stamp=at.stamp, count=before.promised)
     _store_vote(tx, pact.era, command.key, after)
@@ -78,7 +78,7 @@ def apply_chosen_value(shard: Shard, command: EnactDecree, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp, existed=vote.shown >= ballot)
 
 
-def merge_votes(tx: Tx, command: AdoptVotes, at: At) -> None:
+def adopt(tx: Tx, command: AdoptVotes, at: At) -> None:
     """Merges another acceptor's votes into the local ones.
 
     Each ballot that this region has not applied gets a notice in the table `news`. The other acceptors may already have

@@ -44,7 +44,7 @@ def reshard_before(patch: pytest.MonkeyPatch, owner: type[Any], method: str, sit
 
 
 @pytest.mark.parametrize(
-    ("owner", "method"), [(VersionWriter, "restore_missing"), (RestoreVerifier, "prove")], ids=["placing", "proving"]
+    ("owner", "method"), [(VersionWriter, "fill"), (RestoreVerifier, "prove")], ids=["placing", "proving"]
 )
 async def test_restore_goes_on_when_a_cut_comes_between_the_keys_of_a_batch(
     site: Site, fresh: Site, monkeypatch: pytest.MonkeyPatch, owner: type[Any], method: str

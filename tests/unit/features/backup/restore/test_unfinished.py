@@ -294,7 +294,7 @@ async def test_restore_is_given_up_when_its_backup_cannot_be_read(
         await fresh.plan(versions="none")
 
 
-@pytest.mark.parametrize("step", ["open_requested_view", "plan_restore"])
+@pytest.mark.parametrize("step", ["requested_view", "plan_restore"])
 async def test_restore_is_not_given_up_for_a_fault_of_the_cluster(site: Site, fresh: Site, step, monkeypatch) -> None:
     await site.put("k", b"1")
     await site.back_up()
