@@ -1,13 +1,14 @@
-"""Lets callers pass renamed parameters by the names that earlier releases gave them."""
+"""Keeps callers and subclasses working that use the parameters of earlier releases."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from functools import wraps
+from functools import lru_cache, partial, wraps
 from inspect import Parameter, signature
 from typing import Any, TypeVar, cast
 
 T = TypeVar("T")
+Method = TypeVar("Method", bound=Callable[..., object])
 
 
 def accept_former_keywords(**current_names: str) -> Callable[[T], T]:
@@ -21,6 +22,23 @@ def accept_former_keywords(**current_names: str) -> Callable[[T], T]:
         return cast("T", kind)
 
     return decorate
+
+
+def bind_new_keywords(method: Method, /, **keywords: object) -> Method:
+    """Binds keyword arguments, unless the method is an override that was written before those parameters existed.
+
+    Such an override runs without the arguments, so use this only where the earlier behavior is still correct.
+    """
+    if _has_parameters(getattr(method, "__func__", method), *keywords):
+        return cast("Method", partial(method, **keywords))
+    return method
+
+
+@lru_cache(maxsize=64)
+def _has_parameters(function: Callable[..., object], *names: str) -> bool:
+    parameters = signature(function).parameters
+    takes_any = any(parameter.kind is Parameter.VAR_KEYWORD for parameter in parameters.values())
+    return takes_any or parameters.keys() >= set(names)
 
 
 def _rename_keywords(function: Any, current_names: Mapping[str, str]) -> Callable[..., object]:

@@ -8,11 +8,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Sequence
 from contextlib import asynccontextmanager
-from functools import partial
 
 from dwd.base.blocks import Owner
 from dwd.base.clock import Clock
 from dwd.base.errors import DeadlineExceeded, DwError, InvalidArgument, StorageFailed, Unavailable
+from dwd.base.former_keywords import bind_new_keywords
 from dwd.base.ids import BlockId, DeviceId, LayoutEpoch, Stamp, hex_id
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.units import KIB, MIB
@@ -164,7 +164,7 @@ class LocalFragments:
         ):
             began = self._clock.monotonic()
             with tracing.span("device.read", device=hex_id(device)):
-                fetched = await target.get(key, offset, length, cache=purpose is Purpose.CLIENT)
+                fetched = await bind_new_keywords(target.get, cache=purpose is Purpose.CLIENT)(key, offset, length)
             telemetry.record_transfer(device, "read", len(fetched.content), self._clock.monotonic() - began)
             return fetched
 
@@ -209,7 +209,7 @@ class LocalFragments:
     async def _verify_fragment(self, device: Device, held: HeldFragment, deadline: float) -> HeldFragment:
         size = min(held.length, BLOCK_BYTES)
         async with self.background.hold(size, deadline=deadline, line=device.id), self._enforce_deadline(deadline):
-            return await verify_fragment(held, partial(device.get, cache=False))
+            return await verify_fragment(held, bind_new_keywords(device.get, cache=False))
 
     @asynccontextmanager
     async def reserve_memory(self, device: DeviceId, size: int) -> AsyncIterator[None]:

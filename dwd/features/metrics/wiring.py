@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 
+from dwd.base.former_keywords import bind_new_keywords
 from dwd.base.ids import NodeId
 from dwd.features.context import FeatureContext, per_node
 from dwd.features.metrics.api.cluster import ClusterHistory, grpc_calls
@@ -54,7 +55,8 @@ class HistoryWorker:
     async def work(self) -> Progress:
         if self.begun:
             await increments.gather_process_metrics()
-            await self._local.sample(is_quiet=self._quiet is not None and self._quiet.period is not None)
+            is_quiet = self._quiet is not None and self._quiet.period is not None
+            await bind_new_keywords(self._local.sample, is_quiet=is_quiet)()
         else:
             await self._local.begin()
             self.begun = True

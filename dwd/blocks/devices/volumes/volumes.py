@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from dwd.base.errors import Busy, Corrupt, DwError, InvariantViolation, NotFound, StorageFailed
+from dwd.base.former_keywords import bind_new_keywords
 from dwd.base.ids import BlockId
 from dwd.blocks.devices.volumes.fragment import FRAME_FRAGMENT, FRAME_TOMBSTONE, FragmentHead, FragmentKey, encode_keys
 from dwd.blocks.devices.volumes.index import Checkpoint, FragmentIndex, IndexDamaged, Place
@@ -243,7 +244,7 @@ class Volumes:
         self, key: FragmentKey, offset: int, length: int, *, cache: bool = True
     ) -> tuple[FragmentHead, memoryview]:
         """Returns the header and a verified range, clipped to the fragment. Raises NotFound, Corrupt, StorageFailed."""
-        return await self.run(lambda: self.find_and_read(key, offset, length, cache=cache))
+        return await self.run(lambda: bind_new_keywords(self.find_and_read, cache=cache)(key, offset, length))
 
     def read_cached(self, key: FragmentKey, offset: int, length: int) -> tuple[FragmentHead, memoryview] | None:
         """Reads from caches without a worker thread. Returns None on a miss or error, so the caller can use `read`."""

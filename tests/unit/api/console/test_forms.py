@@ -107,6 +107,15 @@ async def test_document_is_kept_when_it_changes_during_or_before_a_save(tmp_path
         assert await objects.document(OPERATOR, "one", "tagging", deadline=soon()) == b"by=other"
 
 
+async def test_document_is_saved_through_an_implementation_without_replaces(tmp_path, monkeypatch):
+    async with iam_world(tmp_path) as world:
+        objects, store = world.node.service, world.node.service.set_document
+        monkeypatch.setattr(objects, "set_document", lambda *target, deadline: store(*target, deadline=deadline))
+        request = BucketDocumentRequest(bucket="one", kind="tagging", document=tags_document({"by": "me"}))
+        await BucketConfigurationServicer(objects, OPERATOR, soon).SetBucketConfiguration(request, None)
+        assert await objects.document(OPERATOR, "one", "tagging", deadline=soon()) == b"by=me"
+
+
 async def test_null_version_is_deleted_only_as_it_was_listed(tmp_path: Path) -> None:
     async with iam_world(tmp_path) as world:
         await world.node.service.set_versioning(OPERATOR, "two", Versioning.SUSPENDED, deadline=soon())
