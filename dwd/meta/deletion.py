@@ -8,8 +8,8 @@ deletion has its own epoch, so steps of an older one that come late change nothi
 is refused before anything is closed.
 
 Other packages take part through hooks, whether a client, the worker or another region deletes the bucket.
-* `checks` run early too, but decide once the bucket is DELETING. So work that first registers in the control group, and
-  then waits while its bucket is DELETING, is either seen by the checks or finds that the deletion has ended.
+* `checks` run as a precheck, and again once the bucket is DELETING. Other work can register in the control group, and
+  then wait while its bucket is DELETING. Either the checks see that work, or it finds that the deletion has ended.
 * `finalizers` run once the bucket is sealed and empty. An error of either kind of hook undoes the deletion.
 """
 
@@ -33,10 +33,13 @@ from dwd.meta.core.shard.queries import GetUsage, ListUploads
 
 A = TypeVar("A")
 Hook = Callable[[BucketRow, float], Awaitable[None]]
-"""Takes the bucket and a deadline. It may be called several times for one deletion."""
+"""A callback that runs during a bucket's deletion. It receives the bucket's row and a deadline.
+
+It may be called several times for one deletion.
+"""
 
 SENDING_PAUSES = (0.1, 0.2, 0.4, 0.8, 1.5, 2.0)
-"""The seconds between checks that the bucket's last deletions have reached the other regions."""
+"""The pauses, in seconds, while waiting for a bucket's last object deletions to reach the other regions."""
 UNDO_SECONDS = 10.0
 """Extra time for undoing a deletion, because a hook may use up the caller's deadline."""
 
@@ -179,7 +182,7 @@ async def _refuse_early(steps: Steps, name: str, checks: Sequence[Hook], deadlin
 
 
 async def _cancel_deletion(steps: Steps, name: str, epoch: int, deadline: float) -> None:
-    """Cancels the deletion, then unseals the shards under the bucket's new epoch.
+    """Cancels the deletion, then reopens the bucket to writes in each shard, using the bucket's new epoch.
 
     Shards then accept only writers that have seen the bucket active again. If another caller has already canceled or
     restarted the deletion, that caller does the rest.

@@ -1,4 +1,4 @@
-"""Records cluster events that no other control group command generates."""
+"""Adds events to the cluster history explicitly, for cases where no other control group command records them."""
 
 from __future__ import annotations
 
@@ -19,7 +19,10 @@ class Proposing(Protocol):
 
 
 async def record(meta: Proposing, event: RecordEvent, *, deadline: float, fence: Fence | None = None) -> None:
-    """Adds the event to the history, unless the control group's version keeps no history. Raises proposal errors."""
+    """Adds the event to the cluster history. Raises proposal errors.
+
+    Does nothing if the control group's active version is too old to have a history.
+    """
     try:
         _ = await meta.control(event, deadline=deadline, fence=fence)
     except Conflict as error:

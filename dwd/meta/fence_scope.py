@@ -1,6 +1,9 @@
-"""Attaches a job's fencing token to the commands of code that is unaware of the job.
+"""Lets a job attach its fencing token to every command proposed inside a `with` block.
 
-Hazard: tasks that start inside a scope share it until it ends. None of them may propose for other callers.
+The code that proposes the commands does not need to know about the job.
+
+Hazard: tasks started inside the block also use the token until the block ends. They must not propose commands for other
+callers.
 """
 
 from __future__ import annotations

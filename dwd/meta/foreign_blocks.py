@@ -31,7 +31,7 @@ WAYS: dict[type[Any], str] = {
     InspectionAnswer: "found",
     InspectedVersion: "blocks",
 }
-"""For each result type or nested type, the field that leads to its blocks."""
+"""Maps each type in a query result to the name of its field that contains blocks, directly or nested."""
 
 
 def find_foreign_blocks(value: object) -> list[PlacedBlock]:

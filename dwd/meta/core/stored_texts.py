@@ -178,7 +178,7 @@ _EVENTS = {
 
 
 def reword_error(error: DwError) -> DwError:
-    """Returns a copy of a command's refusal, with the message and hint that users should see."""
+    """Returns a copy of the error from a refused command, with the message and hint that users should see."""
     message, hint = _reword(error.message, _MESSAGES), _reword(error.hint, _HINTS)
     if error.code == "iam.limit":  # stored as Busy, whose exit code would tell scripts to retry in vain
         return Conflict(error.code, message, hint=hint or "this limit is fixed; remove one first", **error.fields)

@@ -69,7 +69,7 @@ class At:
     configuration: Configuration = EMPTY_CONFIGURATION
     """The members of the group at that index."""
     origin: RequestOrigin | None = None
-    """The request that caused the command, if its envelope identifies one."""
+    """The client request that caused the command, or None if the log entry does not identify one."""
 
 
 def has_table(reader: Reader, name: str) -> bool:

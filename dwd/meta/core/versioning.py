@@ -57,9 +57,9 @@ def _upgrade_version(tx: Tx, known: Versions, active: int, command: SetVersion, 
 
 
 def _require_adjacent_version(active: int, wanted: int, *, step: int) -> None:
-    """Refuses any version other than `active + step`.
+    """Raises Conflict or InvalidArgument unless `wanted` equals `active + step`.
 
-    Hazard: sessions store these refusals, so they must keep the wording of release 1.0.
+    Hazard: these errors are stored in the replicated client sessions, so they must keep the wording of release 1.0.
     """
     if (wanted - active) * step <= 0:
         raise Conflict(VERSION_ACTIVE, f"the group has the active version {active}")

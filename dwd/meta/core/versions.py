@@ -42,9 +42,15 @@ from dwd.meta.core.shard.strong import schema as strong
 from dwd.meta.core.tx import Tx
 
 OLDEST = 1
-"""The version of a new group. It never rises, because every release opens the groups of all earlier ones."""
+"""The version at which a new group starts.
+
+This constant never rises, because every release must open the groups that earlier releases created.
+"""
 AUTOMATIC = migration_commands.VERSION - 1
-"""The last version of release 1.0. Groups reach it automatically, while later versions must be finalized."""
+"""The highest version that groups upgrade to automatically, which is the last version of release 1.0.
+
+Later versions become active only when an upgrade is finalized.
+"""
 NEWEST = THIS_SERIES.version
 
 Upgrade = Callable[[Tx], None]
@@ -84,7 +90,10 @@ def _add_regions(tx: Tx) -> None:
 
 
 def _add_recovery_tables(tx: Tx) -> None:
-    """Version 13 adds records to the control group, and change trackers, holds and history to shards."""
+    """Version 13 adds the tables for backup and restore.
+
+    The control group gains generic records. Shards gain change trackers, holds and history.
+    """
     records.upgrade(tx)
     history.upgrade(tx)
     trackers.upgrade(tx)
@@ -99,7 +108,10 @@ def _add_operations_tables(tx: Tx) -> None:
 
 
 def _add_slo_counters(tx: Tx) -> None:
-    """Version 16 adds SLO counters to the control group, and lets one command change several records, for alerts."""
+    """Version 16 adds SLO counters to the control group.
+
+    It also lets one command change several records, which alerting needs.
+    """
     tallies.upgrade(tx)
 
 

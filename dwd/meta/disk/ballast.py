@@ -1,4 +1,7 @@
-"""A file that only occupies space, so that a node has space to free when another program fills its disk."""
+"""Manages the ballast file, a placeholder that reserves disk space.
+
+The node shrinks the file to regain space when another program fills the disk.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ from dwd.runtime.files import Files
 KEPT_FOR_START = 1 / 8
 """The fraction of the ballast file that is released only at the node's next start.
 
-Another program may take all the space that the node frees while it runs.
+This part is held back because another program may take all the space that the running node frees.
 """
 
 

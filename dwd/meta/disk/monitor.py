@@ -1,6 +1,7 @@
-"""Measures the metadata disk, and fits the ballast file, the Raft log and the WALs to its free space.
+"""Monitors the free space on the metadata disk.
 
-This is a task and not a worker: it runs before the groups open, needs no quorum, and cannot be paused.
+The measurements determine the sizes of the ballast file, the Raft log and the WALs. The monitor is a plain task instead
+of a worker: it runs before the groups open, needs no quorum, and cannot be paused.
 """
 
 from __future__ import annotations
@@ -20,7 +21,10 @@ from dwd.runtime.observability.metrics import Audience, gauge
 
 ROOMY_SECONDS, TIGHT_SECONDS = 2.0, 0.25
 TIGHT_BYTES = 512 * MIB
-"""Below this much available space, the disk is measured more often, or clients could fill it unnoticed."""
+"""The available space below which the disk is measured more often.
+
+Otherwise, clients could fill the disk between two measurements.
+"""
 
 AVAILABLE = gauge(
     "dwd.node.disk.available", "Space on the metadata disk that new objects can use", "By", needed_by=Audience.ON_CALL
@@ -32,7 +36,8 @@ _log = structlog.get_logger("dwd.meta")
 class DiskMonitor:
     """Tracks the free space on the metadata disk.
 
-    `measure` blocks, and returns the free and total bytes. A file system without a size is never full.
+    `measure` is a blocking function that returns the free and total bytes. A file system that reports no size never
+    counts as full.
     """
 
     def __init__(self, measure: Callable[[], tuple[int, int]], files: Files, ballast: Path) -> None:
@@ -49,7 +54,10 @@ class DiskMonitor:
 
     @property
     def available(self) -> int:
-        """The bytes that new objects can use. The log needs real space even while databases have free pages."""
+        """The bytes that new objects can use.
+
+        Free database pages count only while the file system has space too, because the Raft log cannot use them.
+        """
         return max(
             0, min(self.free + self.reusable - disk_reserve_bytes(self.total), self.free - ballast_bytes(self.total))
         )

@@ -1,7 +1,7 @@
-"""Refuses new objects where metadata disks are full, in every process of every node.
+"""Refuses new objects in shards whose metadata disks are full. Every process of every node makes this check.
 
-A node that is low on space says so in a record of the control group. Commands are checked before they are proposed, so
-replicas still apply each entry alike. Only commands that store objects are refused.
+A node that is low on space reports this in a record of the control group. Commands are checked before they are
+proposed, so all replicas still apply each log entry in the same way. Only commands that store objects are refused.
 """
 
 from __future__ import annotations
@@ -19,11 +19,14 @@ from dwd.meta.view import ControlView
 
 KIND = "node.disk_shortage"
 REPORTING_VERSION = 20
-"""The first version that reports shortages. A node rolled back to an earlier release never removes its record."""
+"""The first version in which nodes report disk shortages.
+
+Reports from older nodes are ignored, because a node rolled back to an earlier release never removes its report.
+"""
 INLINE_BYTES_WHILE_LOW = 128
 """The largest object body stored in the metadata while space is low.
 
-The row that describes a separate block would take as much space as such a body.
+Moving such a small body to a block would save nothing, because the block's row takes as much space.
 """
 _STORING = frozenset(
     {
@@ -43,7 +46,10 @@ _PARTS = (Part.RECORDS, Part.TOPOLOGY)
 
 @frozen
 class DiskShortage:
-    """Reports that a node hosting shards is low on space. Its `full_shards` lack a quorum of voters with space."""
+    """A report that a node with shard replicas is low on disk space.
+
+    `full_shards` lists the node's shards in which the voters that still have space do not form a quorum.
+    """
 
     is_full: bool = False
     full_shards: tuple[int, ...] = ()

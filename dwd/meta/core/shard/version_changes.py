@@ -139,9 +139,10 @@ def _require_unlocked(shard: Shard, bucket: str, key: str, version: versions.Ver
 def _check_compliance_lock(
     shard: Shard, bucket: str, key: str, version: versions.Version, until_unix_ms: int, at: At
 ) -> None:
-    """Raises PermissionDenied if a governance lock would end while a concurrent compliance lock still applies.
+    """Checks that ending a governance lock at `until_unix_ms` would not cut short a compliance lock.
 
-    A version has both locks if two regions locked it concurrently.
+    A version has both locks if two regions locked it concurrently. Raises PermissionDenied if the compliance lock is
+    unexpired and lasts at least until that time.
     """
     if version.lock.mode is not LockMode.GOVERNANCE:
         return

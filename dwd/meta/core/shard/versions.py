@@ -208,7 +208,7 @@ def select(reader: Reader, columns: LiteralString, bucket: str, key: bytes, vers
 
 
 def is_current(reader: Reader, bucket: str, key: bytes, version: int) -> bool:
-    """Returns whether the version ID refers to the key's row in `objects`.
+    """Returns whether the version ID refers to the key's current object, which is its row in `objects`.
 
     Call this only after `select` has found no row for the ID.
     """
@@ -263,7 +263,8 @@ def preserve_null_version(shard: Shard, bucket: str, key: bytes) -> None:
 def lock(shard: Shard, bucket: str, key: bytes, found: Version, wanted: Lock, at: At) -> None:
     """Sets a version's lock and records it for replication.
 
-    Setting a lock again, even unchanged, wins over a concurrent release in another region.
+    The lock is recorded even if it is unchanged. It then takes precedence if another region releases the lock
+    concurrently.
     """
     set_lock(shard, bucket, key, found, wanted, at)
     before, after = (found.content.headers, found.lock), (found.content.headers, wanted)
@@ -308,7 +309,10 @@ def set_headers(shard: Shard, bucket: str, key: bytes, found: Version, headers: 
 def _prepare_for_new_version(
     shard: Shard, bucket: str, key: bytes, old: objects.Present | None, at: At, versioning: Versioning
 ) -> None:
-    """Preserves the current object. If versioning is suspended, drops the "null" version that will be replaced."""
+    """Prepares a key for a new version, by making sure that its current object has a row in `versions`.
+
+    If versioning is suspended, this also deletes the "null" version, because the new version replaces it.
+    """
     shard.fence_stale_writers(bucket)
     if old is not None:
         preserve_null_version(shard, bucket, key)
