@@ -35,11 +35,14 @@ A confirmation then travels in the same network frame as a heartbeat.
 RETRY_SECONDS = 0.25
 """The retry interval after a failed confirmation, while the replica is still fresh."""
 ANSWER_SECONDS = 4.0
-"""The timeout of one confirmation. A slow response from a busy leader still counts."""
+"""The timeout for confirming that the replica is current. It is long enough for a busy leader's slow response."""
 AGAIN_SECONDS = 0.05
 """The retry interval for the first confirmation, and whenever a caller is waiting."""
 WAIT_SECONDS = 1.0
-"""How long a caller waits for a stale replica to be confirmed current. This is enough after a process pause."""
+"""How long a caller waits for a stale replica to be confirmed current.
+
+This is long enough for a replica that is stale only because the process was paused.
+"""
 LED_WAIT_SECONDS = 15.0
 """How long a caller waits for a stale replica while the control group has a leader.
 
@@ -72,7 +75,10 @@ class Freshness:
         self._startup_grace_until = self._clock.monotonic() + START_SECONDS
 
     async def run(self) -> None:
-        """Confirms the replica periodically. Retries quickly at startup, because the node cannot serve until then."""
+        """Periodically confirms that the replica is current.
+
+        Retries quickly at startup, because the node cannot serve requests before the first confirmation.
+        """
         pulse = get_pulse(self._host)
         while True:
             due = self._clock.monotonic() + CONFIRM_SECONDS

@@ -32,7 +32,10 @@ class IdleGroups:
         self._known[group] = (index, until)
 
     def seconds_left(self, groups: Iterable[GroupId], position: Callable[[GroupId], LogIndex], now: float) -> float:
-        """Returns how long all these groups stay idle unless they change."""
+        """Returns the seconds until the first of the groups must be checked again, or 0 if any is not idle now.
+
+        `position` returns a group's applied index. A group that changes must be checked sooner.
+        """
         ends = (self._known[group][1] if self.is_idle(group, position(group), now) else now for group in groups)
         return min(ends, default=ALWAYS) - now
 

@@ -19,7 +19,7 @@ from dwd.meta.core.shard.queries import (
 
 
 class Page(Protocol):
-    """A shard's part of a page."""
+    """The results that one shard contributes to a page of a listing."""
 
     @property
     def prefixes(self) -> tuple[str, ...]: ...

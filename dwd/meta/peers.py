@@ -13,13 +13,22 @@ A = TypeVar("A")
 
 class Peers(Protocol):
     async def propose(self, node: NodeId, group: GroupId, payload: bytes, *, deadline: float) -> Outcome:
-        """Calls `LocalGroups.propose` on the node. Raises OutcomeUnknown if the connection breaks after sending."""
+        """Proposes a command on another node, through its `LocalGroups.propose`.
+
+        Raises OutcomeUnknown if the connection breaks after sending.
+        """
         ...
 
     async def answer(self, node: NodeId, group: GroupId, query: Query[A], *, deadline: float) -> A:
-        """Calls `LocalGroups.answer` on the node. Raises Unavailable if the connection breaks."""
+        """Runs a query on another node, through its `LocalGroups.answer`.
+
+        Raises Unavailable if the connection breaks.
+        """
         ...
 
     def leader_changed(self, group: GroupId, leader: NodeId) -> None:
-        """Fails the group's pending requests to nodes other than `leader`, with OutcomeUnknown or Unavailable."""
+        """Handles a leader change by failing the group's pending requests to every node except `leader`.
+
+        The requests fail with OutcomeUnknown or Unavailable.
+        """
         ...

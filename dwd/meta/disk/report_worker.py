@@ -29,7 +29,7 @@ class DiskReportWorker:
         self._records = Records(KIND, DiskShortage, meta=meta, clock=clock)
 
     def is_due(self) -> bool:
-        """Returns whether a new measurement may change this node's record."""
+        """Returns whether the worker should run: the disk is low on space, or a shortage is still published."""
         return self._disk.is_low or self._node in self._meta.disk_shortages.by_node()
 
     async def work(self) -> Progress:

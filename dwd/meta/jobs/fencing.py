@@ -1,4 +1,4 @@
-"""Fences a job's previous runners out of the shards."""
+"""Makes shards refuse commands from the nodes that ran a job before its current runner."""
 
 from __future__ import annotations
 

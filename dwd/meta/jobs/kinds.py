@@ -52,7 +52,7 @@ class RunningJob(Protocol):
 
     @property
     def cursor(self) -> bytes:
-        """The cursor last reported in this step. It is empty when a step begins."""
+        """The position to resume from, as last passed to `report` in this step. It is empty when a step begins."""
         ...
 
     @property

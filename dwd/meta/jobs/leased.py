@@ -36,19 +36,19 @@ class JobOptions:
 
     lease: float = 15.0
     keep: float = 1.0
-    """The interval between checks for a due report or renewal."""
+    """How often the runner checks whether it must write a progress report or renew the lease."""
     renew: float = 4.0
     report: float = 1.0
     """The minimum interval between written reports."""
     stall: float = 900.0
-    """A job is released if its step neither reports nor proposes for this long."""
+    """How long a step may go without reporting progress or proposing a command before its lease is released."""
     propose: float = 10.0
     retry_min: float = 1.0
     retry_max: float = 30.0
     at_once: int = 4
     """The most jobs that one node runs concurrently."""
     give_up: float = 24 * 3_600.0
-    """A job fails after retrying for this long without progress. Outages do not count."""
+    """How long a job is retried without progress before it fails. Outages do not count toward this time."""
 
 
 class LeasedJob:
@@ -105,7 +105,7 @@ class LeasedJob:
 
     @property
     def progress(self) -> tuple[int, int, bytes]:
-        """The job's step, amount done and cursor."""
+        """The index of the current step, the amount of work done, and the cursor to resume from."""
         return self._step, self._done, self._cursor
 
     @property
@@ -221,7 +221,7 @@ class LeasedJob:
 
     @property
     def silent_seconds(self) -> float:
-        """The time since the step last reported, proposed or finished a wait."""
+        """The time since the step was last active: it reported progress, proposed a command or returned from `wait`."""
         return self._clock.monotonic() - self._last_active_at
 
     def _require_lease(self) -> None:

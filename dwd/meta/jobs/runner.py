@@ -37,10 +37,10 @@ from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 GIVE_BACK_SECONDS = 2.0
 HOLD_SECONDS = 5.0
-"""How long a new runner waits for shards to fence its predecessor."""
+"""How long a new runner waits for shards to block the previous runner."""
 ADMISSION_SECONDS = 2.0
 DECLINED_SECONDS = (TURNS_MAX + 2) * TURN_SECONDS
-"""A node that has declined a job asks for it again only after every other node has had its turn."""
+"""The extra delay before a node requests a job that it declined earlier. Every other node gets its turn first."""
 LOCAL_FAULTS = frozenset({"meta.control_stale", "node.cannot_load"})
 
 _ENDED = metrics.counter(
@@ -113,15 +113,15 @@ class JobRunner:
         self._options = options or JobOptions()
         self._running: dict[JobId, LeasedJob] = {}
         self._seen: dict[tuple[JobId, int], float] = {}
-        """When each job and epoch was first seen to be leasable."""
+        """When this node first saw that each job's lease was available, keyed by job ID and lease epoch."""
         self._held: set[JobId] = set()
         """The leased jobs that are not yet allowed to start. They do not count toward the concurrency limit."""
         self.admission: Callable[[str], Awaitable[str]] = _always_admit
-        """Returns what a job of the given kind must wait for before it starts, or an empty string."""
+        """A hook that returns why a job of the given kind cannot start yet, or an empty string if it can."""
         self.missing_right: Callable[[JobRow], Awaitable[str]] = _always_admit
-        """Returns the permission that the job's creator has lost, if any. Such a loss stops the job at any step."""
+        """A hook that returns a permission that the job's creator has lost, if any. The job then stops at any step."""
         self.is_unfit: Callable[[str, Mapping[str, str]], Awaitable[bool]] | None = None
-        """Returns whether this node lacks something that a job of that kind and those arguments needs."""
+        """A hook that takes a job's kind and arguments, and returns whether this node lacks a resource for the job."""
         self._declined: set[JobId] = set()
 
     def add(self, kind: JobKind, *, endless: bool = False) -> None:
@@ -159,7 +159,7 @@ class JobRunner:
         return active_count < self._options.at_once
 
     def _mark_lost_leases(self, rows: Iterable[JobRow]) -> None:
-        """Marks the leases that the rows no longer grant to this node as lost. Ignores rows older than the lease."""
+        """Marks a lease as lost if its job has finished or has a newer lease epoch. Ignores outdated rows."""
         rows_by_job = {row.job: row for row in rows}
         self._declined.intersection_update(rows_by_job)
         for job in self._running.values():
@@ -302,7 +302,7 @@ class JobRunner:
         await self._finish_job(job, final_state, failure)
 
     async def _decline_if_unfit(self, job: LeasedJob) -> bool:
-        """Declines a job that this node cannot run, but only once: if no node can, the job fails with its own error."""
+        """Returns whether this node declines a job that it cannot run. It declines once, and next time lets it fail."""
         if self.is_unfit is None or job.id in self._declined:
             return False
         with contextlib.suppress(DwError):  # the step meets that error too
@@ -321,7 +321,7 @@ class JobRunner:
             return error.message
 
     async def _find_blocker(self, job: LeasedJob) -> str:
-        """Returns why the job must wait, or "". Started jobs skip admission, because finishing them is safest."""
+        """Returns why the job must wait, or "". A started job skips `admission`, because finishing it is safest."""
         return await self._find_missing_permission(job) or (
             "" if job.step or job.cursor else await self.admission(job.kind)
         )

@@ -20,10 +20,13 @@ from dwd.meta.jobs.kinds import JobKind, JobPlan, Queued
 from dwd.meta.jobs.ports import JobMeta
 
 WATCH_SECONDS = 5.0
-"""A watcher rereads the row at least this often, because a notification may have come too early."""
+"""The longest interval between a watcher's reads of the job's row.
+
+Watchers also poll because a notification may arrive before the change is visible.
+"""
 QUEUED_SECONDS = 5.0
 RESHARDING_SECONDS = 10.0
-"""How long planning waits for the children of a shard that was split or merged during a query."""
+"""How long planning waits for the replacement shards if a shard is split or merged during a query."""
 
 
 class JobStore:
@@ -105,7 +108,7 @@ class JobStore:
     async def page(
         self, *, over: bool, kind: str = "", before: JobId = NEWEST, limit: int, deadline: float
     ) -> JobsAnswer:
-        """Returns a page of jobs, newest first. `over` includes the jobs that have ended."""
+        """Returns a page of jobs, newest first. Jobs that have ended are included only if `over` is true."""
         return await self._meta.read(ListJobs(over=over, kind=kind, before=before, limit=limit), deadline=deadline)
 
     def live(self) -> tuple[JobRow, ...]:

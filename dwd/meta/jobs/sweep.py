@@ -1,4 +1,7 @@
-"""Tells shards which jobs have ended, so that they refuse late runners and can drop those jobs' fences."""
+"""Tells shards which jobs have ended.
+
+The shards then refuse late commands from those jobs, and can delete the jobs' fencing tokens.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +30,7 @@ class FenceSweeper:
         self._meta = meta
         self._clock = clock
         self._swept_below: dict[int, JobId] = {}
-        """For each shard led here, the job ID below which fences are known to be swept."""
+        """Maps each shard that this node leads to a job ID. The fencing tokens of all earlier jobs are removed."""
 
     async def work(self) -> Progress:
         led_shards = [group for group in self._meta.shards() if self._meta.leads(group)]

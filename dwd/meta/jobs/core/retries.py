@@ -28,7 +28,7 @@ _OUTAGE_CODES = (
     "backup.pruning",
     "backup.repo_in_use",
 )
-"""Prefixes of the codes that concern a whole service, or a lock that another job holds."""
+"""The prefixes of error codes that count as outages: a whole service is unavailable, or another job holds a lock."""
 _TRANSITION_KINDS = ("shard.", "upgrade.", "authority.", "failover.", "region.fail", "region.fence", "region.drain")
 PAUSED_KINDS = frozenset({"class.dispose"})
 """Job kinds that pause instead of failing.
@@ -37,14 +37,14 @@ If a disposal job failed, a new job could not issue a certificate for the object
 """
 _SPENT = re.compile(r"(.*); retrying for (\d{1,9}) min")
 _MESSAGE_CHARACTERS_MAX = TEXT_CHARACTERS_MAX - 200
-"""Leaves room to append the retry time or the final error's hint to the message."""
+"""The maximum length of a stored error message. It leaves room to append the retry time or a hint."""
 
 Position = tuple[int, int, bytes]
-"""A job's step, amount done and cursor."""
+"""A job's progress: the index of its step, the amount of work done, and the cursor to resume from."""
 
 
 def is_outage(error: DwError) -> bool:
-    """Returns whether the error is an outage that would affect any item."""
+    """Returns whether the error is a general outage, as opposed to a problem with one item of the job."""
     return error.retryable and (isinstance(error, NoSpace) or error.code.startswith(_OUTAGE_CODES))
 
 
@@ -87,9 +87,10 @@ class RetryTime:
         return f"{self._message}; retrying" + (f" for {minutes} min" if minutes else "")
 
     def blocker_during_attempt(self, position: Position, now: float) -> str:
-        """Returns the reason for waiting to store while an attempt runs, so that the retry time is not lost.
+        """Returns the `blocker` text to store in the job's row while a retry is running.
 
-        Returns "" if the job has recovered, or has been retrying for less than a minute.
+        The text contains the time spent retrying, which would otherwise be lost. Returns "" if the job has recovered,
+        or has been retrying for less than a minute.
         """
         has_recovered = self._has_progressed(position) or now - self._failed_at > 2 * self._attempt_seconds_max
         return "" if has_recovered or self.seconds < 60 else self.blocker

@@ -16,7 +16,7 @@ from dwd.meta.core.control.job_rows import LEASABLE, JobRow
 
 TURN_SECONDS = 1.0
 TURNS_MAX = 8
-"""Nodes that rank lower than this share the last turn."""
+"""The most turns that a node waits before requesting a lease, however low it ranks."""
 
 
 def can_lease(row: JobRow, node: NodeId, now_ms: int, up: Collection[NodeId]) -> bool:
