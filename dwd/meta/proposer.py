@@ -33,7 +33,10 @@ EXPIRED = "meta.session_expired"
 EXPIRED_RETRIES_MAX = 3
 STALE = "meta.session_stale"
 STALE_RETRIES_MAX = 8
-"""The most attempts to register a session while other registrations evict sessions from a full table."""
+"""The most attempts to register a session.
+
+An attempt can fail when the session table is full and other registrations are evicting sessions.
+"""
 
 
 class _Session:
@@ -167,8 +170,8 @@ class Proposer:
     async def _ensure_session(self, group: GroupId, deadline: float) -> _Session:
         """Returns the group's session, registering one if needed.
 
-        Retries are safe because this node picks the ID. One caller registers, and the others wait until their own
-        deadlines.
+        Registration is safe to retry because this node picks the session ID. Only one caller registers at a time, and
+        each of the others waits at most until its own deadline.
         """
         lock = self._registering.setdefault(group, asyncio.Lock())
         try:
@@ -215,8 +218,8 @@ class Proposer:
 def require_conclusive(outcome: Outcome, *, ambiguous: bool) -> Outcome:
     """Returns the outcome if it shows whether the command was applied, and raises OutcomeUnknown otherwise.
 
-    `ambiguous` means that an earlier attempt may have been applied. A closed shard or expired session cannot rule that
-    out.
+    `ambiguous` means that an earlier attempt may have been applied. If the shard has since closed or the session has
+    expired, the outcome says nothing about that earlier attempt.
     """
     if ambiguous and isinstance(outcome, DwError) and (isinstance(outcome, WrongShard) or outcome.code == EXPIRED):
         raise OutcomeUnknown(

@@ -11,7 +11,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.queries import ListJobs
 
 ANSWER_SECONDS = 2.5
-"""The read timeout, which is long enough for an election."""
+"""The timeout of each read that tests for a quorum. It is long enough for an election."""
 AGAIN_SECONDS = 0.25
 
 

@@ -109,7 +109,10 @@ class Records(Generic[V]):
         return (await self._meta.control(command, deadline=self._deadline(), fence=fence)).index
 
     async def update(self, name: str, change: Callable[[V | None], V], *, fence: Fence | None = None) -> V:
-        """Stores and returns `change(current value)`. Calls `change` again after a concurrent write."""
+        """Passes the record's current value to `change`, then stores and returns the result.
+
+        The value is None if the record does not exist. After a concurrent write, `change` is called again.
+        """
 
         async def try_update() -> V:
             old = await self.find(name)
@@ -179,7 +182,10 @@ async def retry_on_conflict(
     conflict: str = "meta.record_changed",
     busy: Busy | None = None,
 ) -> V:
-    """Retries a read and its conditional write after each conflict. Raises Busy after UPDATE_ATTEMPTS."""
+    """Runs `attempt`, a read followed by a conditional write, until it ends without a conflict.
+
+    Raises Busy after UPDATE_ATTEMPTS conflicts.
+    """
     for _ in range(UPDATE_ATTEMPTS):
         try:
             return await attempt()

@@ -68,7 +68,7 @@ class Router:
         self._rng = rng
         self._hints: dict[GroupId, NodeId] = {}
         self._lagging: dict[GroupId, float] = {}
-        """For each group, when the local replica is preferred again."""
+        """For each group whose local replica failed a query, the time when queries try that replica first again."""
         self._watched: dict[GroupId, Callable[[], None]] = {}
         self._shutdown_deadline = float("inf")
 
@@ -84,9 +84,9 @@ class Router:
     async def propose(self, group: GroupId, payload: bytes, *, deadline: float) -> tuple[Outcome, bool]:
         """Proposes to the leader. Returns the outcome, and whether an earlier attempt may also have been applied.
 
-        Only the session can resolve that ambiguity. Raises OutcomeUnknown, Busy, Unavailable or DeadlineExceeded. The
-        last two mean that nothing changed. After an ambiguous attempt, refusals such as Busy are not raised, because
-        they would imply that nothing changed.
+        Only the client session can tell whether the earlier attempt was applied. Raises OutcomeUnknown, Busy,
+        Unavailable or DeadlineExceeded. The last two mean that nothing changed. Once an attempt may have been applied,
+        refusals such as Busy are retried, because raising them would imply that nothing changed.
         """
         ambiguous = False
         attempts = _Attempts()

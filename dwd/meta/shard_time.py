@@ -13,9 +13,10 @@ from dwd.meta.core.shard.commands import TrimTombstones
 from dwd.runtime.concurrency import map_concurrent
 
 PROVEN_SHARE = 0.75
-"""The fraction of the grace period for orphaned blocks that must elapse in a shard's log time.
+"""The fraction of the grace period for orphaned blocks that must have passed according to a shard's Raft log.
 
-A shard refuses blocks after half of the period. The remainder allows for writers' clock skew.
+By then, the shard can no longer accept the block: it refuses blocks older than half of the period. The margin above one
+half allows for the writers' clock skew.
 """
 _NO_CHANGE = TrimTombstones(before=Stamp(0), limit=1)
 

@@ -59,7 +59,7 @@ class StateChecker:
         self.scan_first: set[GroupId] = set()
         """Groups in which a reader has found a diverged replica."""
         self.on_wrong: list[Callable[[GroupId, str], None]] = []
-        """Listeners called once when a scan or the majority finds a local replica corrupt."""
+        """Listeners that are called once when a local replica is found corrupt, by a scan or by comparing hashes."""
 
     async def report_state(self, group: GroupId, replica: ReplicaId, index: LogIndex) -> StateReport:
         """Returns the replica's state hash at the checkpoint `index`, and any known corruption or quarantine.
@@ -82,7 +82,7 @@ class StateChecker:
         changes.notify()
 
     def suspect(self, group: GroupId, replica: ReplicaId, reason: str) -> None:
-        """Records that a replica of the group may have diverged, for this node to check if it leads the group.
+        """Records that a replica of the group may have diverged. This node checks the report if it leads the group.
 
         NO_REPLICA stands for all replicas, and also schedules a scan of the local replica.
         """

@@ -89,7 +89,7 @@ class GrpcPeers:
 
 
 class _Link(RpcClient[meta_pb2.Request, meta_pb2.Reply, None, Any]):
-    """The stream to one node. It fails the requests for groups on which the node has stopped responding."""
+    """The request stream to one node. If the node stops replying for a group, that group's requests fail."""
 
     def __init__(self, node: NodeId, channel: grpc.aio.Channel, clock: Clock, gaps: Gaps) -> None:
         def connect() -> GrpcStream[Any]:

@@ -41,12 +41,12 @@ from dwd.runtime.observability.tracing import Recording
 from dwd.runtime.tasks import Tasks
 
 STREAM_LIMITS = ServerLimits(requests_max=4_096, window_bytes=64 * MIB)
-"""The per-stream limits on running requests, and on replies being built or waiting to be sent."""
+"""The limits of one stream: how many requests may run, and how many bytes their unsent replies may use."""
 ANSWER_BYTES = 8 * KIB
 """The space reserved for each reply in progress. Only a few replies, such as listing pages, are larger."""
 SECONDS_MAX = 120.0
 ASIDE_BYTES = 128 * KIB
-"""Larger proposals are validated on a thread. A proposal with 10,000 parts takes 20 ms."""
+"""The proposal size above which validation runs on a thread. Validating 10,000 parts takes 20 ms."""
 
 _Stream: TypeAlias = ServerStream[meta_pb2.Request, meta_pb2.Reply, Any]
 _log = structlog.get_logger("dwd.meta")
@@ -96,6 +96,7 @@ class MetaService(meta_pb2_grpc.MetaServicer):
         return meta_pb2.QuarantineReply()
 
     async def Suspect(self, request: meta_pb2.SuspectRequest, context: Any) -> meta_pb2.SuspectReply:
+        """Receives another node's report that a replica may have diverged."""
         _require_node(context)
         self._checker.suspect(GroupId(request.group), ReplicaId(request.replica), request.reason)
         return meta_pb2.SuspectReply()
@@ -103,10 +104,12 @@ class MetaService(meta_pb2_grpc.MetaServicer):
     async def TellLeaderships(
         self, request: meta_pb2.TellLeadershipsRequest, context: Any
     ) -> meta_pb2.TellLeadershipsReply:
+        """Returns the groups that this node leads, and the eligible successors in each group."""
         _require_node(context)
         return encode_leading(get_local_leaderships(self._host))
 
     async def HandOver(self, request: meta_pb2.HandOverRequest, context: Any) -> meta_pb2.HandOverReply:
+        """Transfers a group's leadership from this node to the requested node."""
         _require_node(context)
         deadline = self._clock.monotonic() + min(request.milliseconds_left / 1000, SECONDS_MAX)
         await self._host.transfer(GroupId(request.group), NodeId(request.to), deadline=deadline)
@@ -114,7 +117,7 @@ class MetaService(meta_pb2_grpc.MetaServicer):
 
 
 class _Requests:
-    """Handles the requests of a metadata stream, and implements its `Rules`."""
+    """Handles the requests of a metadata stream, and supplies the reply sizes and errors that `Rules` defines."""
 
     def __init__(self, local: LocalGroups, clock: Clock) -> None:
         self._local = local

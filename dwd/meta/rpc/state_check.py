@@ -29,6 +29,7 @@ class GrpcStateCheck:
         await call(self._stub(node).Quarantine, request, seconds=seconds, mutation=True)
 
     async def suspect(self, node: NodeId, group: GroupId, replica: ReplicaId, reason: str, *, seconds: float) -> None:
+        """Tells the node that a replica of the group may have diverged."""
         request = meta_pb2.SuspectRequest(group=group, replica=replica, reason=reason)
         await call(self._stub(node).Suspect, request, seconds=seconds, mutation=False)
 

@@ -1,1 +1,1 @@
-"""The databases on disk: their generations, the writer that applies commands, and the readers that answer queries."""
+"""Stores each Raft group's state in a SQLite database, applies commands to it, and answers queries from it."""

@@ -17,7 +17,7 @@ from dwd.runtime.failed_syncs import skip_closing_checkpoint
 
 
 class Checkpointer:
-    """Makes all checkpoints of the writer's connection, on the group's thread."""
+    """Runs the WAL checkpoints of a database. It uses the writer's connection and runs on the group's thread."""
 
     def __init__(self, connection: apsw.Connection, wal_bytes_max: Callable[[], float]) -> None:
         self._connection, self._wal_bytes_max = connection, wal_bytes_max

@@ -47,7 +47,7 @@ READER_CACHE_KIB = 2_048
 BUSY_MS = 200
 """How long a checkpoint waits for readers."""
 CHECK_BYTES_MAX = 256 * 1024 * 1024
-"""Databases up to this size are checked whole when opened; larger ones as they are read."""
+"""The largest database that is fully checked for corruption on opening. Larger ones are checked as they are read."""
 WAL_BYTES_KEPT = 64 * 1024 * 1024
 
 
@@ -78,7 +78,11 @@ def as_dw_error(error: apsw.Error, doing: str) -> DwError:
 
 
 class Observer(Protocol):
-    """A listener for row changes that must be told about savepoints, because SQLite does not report rollbacks."""
+    """A listener for row changes.
+
+    SQLite does not report rollbacks to listeners, so `SqliteTx` calls these methods when a savepoint begins or is
+    rolled back.
+    """
 
     def settle(self) -> None:
         """Accepts the row changes seen so far, so that a later `forget` does not discard them."""
@@ -111,14 +115,19 @@ class SqliteTx:
         self._connection.executemany(sql, bindings)
 
     def changed(self) -> int:
+        """Returns the number of rows that the last statement changed."""
         return self._connection.changes()
 
     def changes(self) -> int:
+        """Returns the running total of changed rows, excluding writes that `tentatively` rolled back."""
         return self._connection.total_changes() - self._rolled_back
 
     @contextmanager
     def tentatively(self) -> Iterator[None]:
-        """Runs the block in a savepoint, which nested blocks share. Disk errors propagate and end the transaction."""
+        """Runs the `with` block in a savepoint, and rolls back its writes if it raises DwError.
+
+        Nested blocks share the outermost savepoint. Disk errors propagate and end the transaction.
+        """
         outermost, before = not self._savepoint_depth, self.changes()
         if outermost:
             if self._observer is not None:
