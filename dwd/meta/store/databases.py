@@ -67,7 +67,7 @@ class Readable(Protocol):
     def on_changed(self, callback: OnChanged) -> None: ...
 
     def stopped_unix_ms(self) -> int:
-        """Returns the time of the newest applied log entry from before the daemon started, or 0."""
+        """Estimates when the daemon last stopped: the time of the newest applied entry from before its start, or 0."""
         ...
 
 
@@ -132,7 +132,7 @@ class Databases:
         return machine
 
     def stopped_unix_ms(self) -> int:
-        """Returns the time of the newest applied entry that predates this process's start, or 0."""
+        """Estimates when the daemon last stopped: the time of the newest applied entry from before its start, or 0."""
         with self._lock:
             return max((machine.stopped_unix_ms for machine in self._machines.values()), default=0)
 
@@ -178,9 +178,9 @@ class Databases:
         return vacuum(machine, urgent=urgent, spare_bytes=spare_bytes, vfs=self._vfs)
 
     def mirrors(self, group: GroupId) -> Mirrors:
-        """Returns the group's `Mirrors`. Call it on the group's work queue (`Host.examine`).
+        """Returns the object that copies the group's database for a split or merge.
 
-        Raises Unavailable if the group is not on this node.
+        Call this on the group's work queue (`Host.examine`). Raises Unavailable if the group is not on this node.
         """
         return self._machine(group).mirrors
 
@@ -271,10 +271,11 @@ def folder_of(root: Path, group: GroupId) -> Path:
 def make_child(
     copies: Sequence[Path], resharding: Resharding, child: GroupId, *, vfs: str, versions: Versions
 ) -> SnapshotMeta:
-    """Turns the first copy of the closed parent shards into the child's database, and returns its log position.
+    """Builds the database of a child shard after a split or merge, and returns its log position.
 
-    The child starts after the last entry that changed a parent, so each key's log indexes and timestamps keep
-    increasing. Raises NoSpace, Corrupt or StorageFailed.
+    `copies` are copies of the closed parent shards' databases. The first is converted in place. The child starts after
+    the last entry that changed a parent, so each key's log indexes and timestamps keep increasing. Raises NoSpace,
+    Corrupt or StorageFailed.
 
     Invariant: the child depends only on the parents' rows, not on how far a replica's log has advanced since. Every
     replica therefore builds the same database.
@@ -309,7 +310,10 @@ def _read_closing_position(parent: apsw.Connection, resharding: Resharding) -> S
 
 
 def _split(copy: apsw.Connection, resharding: Resharding, child: GroupId, first: SnapshotMeta) -> None:
-    """Turns the copy into one child of a split. It inherits the parent's state hash sums, so no rows are rehashed."""
+    """Turns a copy of the parent shard's database into one child of a split.
+
+    The child inherits the parent's state hash sums, so no rows are hashed again.
+    """
     is_left = child == resharding.id
     bounds = Bounds(resharding.start, resharding.cut) if is_left else Bounds(resharding.cut, resharding.end)
     hasher = StateHasher(copy, group=resharding.parents[0])

@@ -1,8 +1,8 @@
-"""A shard's state machine that has a helper process, the shard process, apply its log entries.
+"""Applies a shard's log entries in a separate helper process, called a shard process.
 
 If no shard process is available, the daemon applies the entries itself.
 
-Snapshot installs, splits and rewrites take the database back, and the next batch delegates it again.
+The daemon takes the database back to install a snapshot, split or rewrite it. The next batch delegates it again.
 
 Invariants:
 * the database has one writer: this process opens it only after the other has closed it or has exited;
@@ -44,7 +44,7 @@ class MachineProcess(Protocol):
 
 
 ChooseProcess = Callable[[int], MachineProcess | None]
-"""Assigns the state machine with this number to a process. Returns None if no process is available."""
+"""A function that picks a shard process for a state machine, given its number. Returns None if none is available."""
 
 
 class DelegatingMachine(SqliteMachine):

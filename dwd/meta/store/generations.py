@@ -1,4 +1,4 @@
-r"""Manages a group's database generations, and the fsynced file that points to the live one.
+r"""Manages a group's successive database files (generations), and the fsynced file that points to the one in use.
 
     <group>/CURRENT            "gen-00000003\n"
     <group>/gen-00000003/state.db (and SQLite's -wal, -shm)

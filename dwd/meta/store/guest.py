@@ -37,9 +37,9 @@ class GuestDatabases:
         """The active version of each group that has a working replica here."""
 
     def update_generation(self, group: GroupId, number: int) -> None:
-        """Records the group's `Databases.generation_number` and closes outdated readers.
+        """Records the number of the group's current database file, and closes the readers of an older file.
 
-        Numbers may arrive out of order.
+        The numbers come from `Databases.generation_number`, and may arrive out of order.
         """
         if number > self._numbers.get(group, 0):
             self._numbers[group] = number
@@ -69,6 +69,7 @@ class GuestDatabases:
         return self.sound.get(group, OLDEST)
 
     def known_to(self, group: GroupId) -> int:
+        """Returns the highest version that every member of the group is known to support."""
         return max(self.version(group), self.version(CONTROL_GROUP))
 
     def stopped_unix_ms(self) -> int:

@@ -46,9 +46,9 @@ from dwd.runtime.failed_syncs import reload_wal
 from dwd.runtime.files import Files
 
 SETTLED_ENTRIES = 32
-"""The most commands whose changed rows are buffered before they are hashed."""
+"""How many commands are applied, at most, before the rows that they changed are added to the state hash."""
 WALKING_MS = 1_000
-"""How long after a migration batch the next batch is expected, measured by the log entries' timestamps."""
+"""How long a migration counts as running after its latest batch, measured by the log entries' timestamps."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -72,7 +72,7 @@ class Live:
     path: Path
     number: int
     guest: bool = False
-    """Another process writes this database."""
+    """Whether another process writes this database."""
 
 
 _numbers = count(1)
@@ -112,7 +112,7 @@ class SqliteMachine:
         self._versions = versions
         self._meter = meter if group_kind(group) == "shard" else None
         self._batch: list[object] = []
-        """The commands of the batch that is being applied, for the meter."""
+        """The commands of the batch that is being applied. They are kept to measure the shard's load."""
         self._walking_until_ms = 0
         self._started_unix_ms = started_unix_ms
         self._generations = Generations(directory, files)
@@ -135,7 +135,7 @@ class SqliteMachine:
                 connection.close()
                 raise
         self.stopped_unix_ms = stamp_ms(self._position.stamp) if started_unix_ms else 0
-        """The time of the last entry that predates this process's start. It rises while the log is replayed."""
+        """The time of the last log entry from before this process started. It rises while the log is replayed."""
 
     @property
     def live(self) -> Live:
@@ -257,7 +257,7 @@ class SqliteMachine:
         return self._quarantined
 
     def rest(self) -> None:
-        """Empties the WAL and closes the database."""
+        """Releases the files of an idle group: empties the WAL and closes the database."""
         if self.mirrors:
             return
         try:

@@ -34,7 +34,7 @@ HEAD = struct.Struct(">BQ")
 ENTRY = struct.Struct(">QQQB")
 WAL_LIMIT = struct.Struct(">d")
 APPLIED = struct.Struct(">QQ")
-"""The active version, and the time until which more migration batches are expected."""
+"""The header of an APPLY reply: the active version, and the time until which a migration counts as running."""
 
 _KINDS = {int(kind): kind for kind in EntryKind}
 
@@ -89,9 +89,9 @@ class MachineServer:
         self._wal_bytes_max = math.inf
 
     def handle(self, request: Sequence[bytes]) -> list[bytes]:
-        """Runs a request and returns the reply, which contains any expected error.
+        """Runs a request and returns the reply. Expected errors are encoded in the reply.
 
-        Only a bug raises, and that must end this process. The daemon then does the work itself and hits the same bug.
+        An exception means a bug, and must end this process. The daemon then does the work itself and hits the same bug.
         """
         operation, number = HEAD.unpack(request[0])
         try:

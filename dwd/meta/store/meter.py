@@ -21,9 +21,10 @@ from dwd.meta.core.shard.queries import KeyedQuery, ListObjects, ListUploads, Li
 _KEYED = frozenset((*get_args(KeyedQuery), *get_args(KeyedCommand)))
 _LISTINGS = frozenset((ListObjects, ListVersions, ListUploads))
 _STRIDE = 0x9E3779B9
-"""The step between sampling numbers: their range, LOTS, divided by the golden ratio.
+"""The increment of the counter that decides which keys are sampled.
 
-Multiples of this step spread evenly, so sampling never aligns with a periodic load.
+It is the counter's range, LOTS, divided by the golden ratio. Its multiples spread evenly, so sampling never aligns with
+a periodic load.
 """
 
 

@@ -54,9 +54,9 @@ class Mirrors:
         return True
 
     def finish(self, child: GroupId) -> Path:
-        """Completes an up-to-date copy and returns its path. The caller owns the file.
+        """Finishes the child's copy, once it has caught up, and returns its path. The caller then owns the file.
 
-        Raises as `copy_next_pages` does.
+        Raises the same errors as `copy_next_pages`.
         """
         backup = self._ensure_backup(child)
         with translate_db_errors("copying the database"):

@@ -1,4 +1,4 @@
-"""Prepares a database to become live: creates a group's first database, or verifies a snapshot."""
+"""Prepares a database for use: creates a group's first database, or verifies a received snapshot."""
 
 from __future__ import annotations
 

@@ -17,7 +17,7 @@ from dwd.meta.store import database
 from dwd.raft.core.types import SnapshotMeta
 
 SPACE_LEFT_BYTES = 64 * MIB
-"""Free space that a copy must leave."""
+"""The disk space that must remain free after a database is copied."""
 PAGES_A_STEP = 4_096
 """The pages copied per step. Other threads can use the disk and the interpreter between steps."""
 

@@ -1,4 +1,4 @@
-"""Defines how rows and tables are hashed in definition 1 of the state hash.
+"""Defines how rows and tables are hashed for the state hash, which replicas compare. This is format version 1.
 
     row     sha256 of  '(' [columns u32], then for each column
                        'N'                              NULL
