@@ -13,7 +13,7 @@ from dwd.meta.core.shard.replication.conflict_commands import CountConflicts
 from dwd.meta.core.shard.rows import Usage
 
 LOOKED_UP_MAX = 1_000
-"""With more buckets than this, querying every shard is faster than looking up each bucket's shards."""
+"""The most buckets whose shards are looked up individually. For more buckets, querying every shard is faster."""
 
 
 async def list_user_buckets(meta: MetaClient, user: str) -> list[str]:

@@ -1,4 +1,4 @@
-"""This node's copy of the control group, read in place for authentication, routing and placement. It may be stale.
+"""Reads this node's copy of the control group for authentication, routing and placement. The copy may be stale.
 
 Hazard: an isolated copy would accept revoked keys forever, so authentication also checks `dwd.meta.freshness`.
 """
@@ -53,7 +53,7 @@ from dwd.meta.versioned_cache import VersionedCache
 A = TypeVar("A")
 
 WATCHED = frozenset(Part) - {Part.JOBS, Part.EVENTS, Part.OUTLOOK}
-"""The parts that are watched by default. Jobs are excluded because a running job changes every second."""
+"""The parts of the control group that `watch` covers by default. It omits jobs, which change every second."""
 
 
 class ControlView:
@@ -169,13 +169,11 @@ class ControlView:
         return self._read(lambda reader: accounts.find(reader, AccountKind.BUCKET, name, identity)).notes
 
     def has_bucket_state(self, name: str, identity: int) -> bool:
-        """Returns whether this region has replication state for the bucket, even if it was deleted or its name is
-        taken.
-        """
+        """Returns whether this region has replication state for the bucket, even a deleted or name-conflicted one."""
         return bool(self.replicated_bucket_state(name, identity).seen)
 
     def bucket_undeleted_at(self, name: str, identity: int) -> int:
-        """Returns the write ID (dot) at which a deletion of the bucket was last undone, or 0."""
+        """Returns the ID of the replicated write that last undid a deletion of the bucket, or 0."""
         notes = self.replicated_bucket_state(name, identity)
         return max((note.dot for note in notes.kept if note.name == accounts.LIVE and note.dot != identity), default=0)
 

@@ -59,7 +59,7 @@ class _Progress:
     table: str
     places: tuple[int, ...]
     first: LiteralString
-    """The statement that reads the first rows. `next` reads the rows after `last`."""
+    """The SQL statement that reads the table's first rows. The statement in `next` continues after the key `last`."""
     next: LiteralString
     last: Row | None = None
     total: int = 0
@@ -127,7 +127,7 @@ class StateHasher:
     def switch_version(self, version: int) -> None:
         """Switches to a new active version, and recomputes the sums of tables whose schema changed.
 
-        The hook does not report the rows that a schema change affects.
+        This is needed because SQLite's pre-update hook does not report the rows that a schema change affects.
         """
         schema = self._read_schema()
         for table in self._schema.keys() | schema.keys():

@@ -24,9 +24,9 @@ SQLite searches its free list once for each page that it releases. The longer th
 """
 WAL_BYTES_KEPT = MIB // 4
 FREE_SHARE_KEPT = 0.1
-"""Unless the disk is low on space, this share of a file may stay free for new rows."""
+"""The fraction of a database file that vacuuming leaves free for new rows, unless the disk is low on space."""
 REWRITE_BYTES_MAX = 256 * MIB
-"""A database with more data is rewritten only when the disk is low on space."""
+"""The most data that vacuuming normally rewrites. A larger database is rewritten only if the disk is low on space."""
 
 
 @frozen

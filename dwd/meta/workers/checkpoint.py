@@ -29,7 +29,7 @@ from dwd.runtime.worker import Progress
 
 CHECKPOINT_ENTRIES = 10_000
 CHECKPOINT_SECONDS = 600.0
-"""The longest interval between comparisons of a group that has changed."""
+"""The longest interval between comparisons of a group's replicas, if the group has changed."""
 ASK_SECONDS = 2.0
 TRANSFER_SECONDS = 3.0
 DISPUTE_SECONDS = 60.0
@@ -61,7 +61,7 @@ class _Watch:
     index: int
     """The log index of the last checkpoint."""
     open: bool = False
-    """Whether the last checkpoint still awaits a verdict."""
+    """Whether the replicas' hashes for the last checkpoint are still being collected and compared."""
     due: bool = False
     """Whether proposing the next checkpoint failed and must be retried."""
 
@@ -94,6 +94,7 @@ class CheckpointWorker:
 
     @property
     def quiet_seconds(self) -> float:
+        """How long the worker may sleep in an idle cluster: until the next checkpoint, or 0 if work is pending."""
         host, due_at = self._host, math.inf
         if self._checker.to_rescan or any(map(self._checker.get_corruption, host.groups())):
             return 0.0

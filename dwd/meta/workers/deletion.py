@@ -28,6 +28,7 @@ class DeletionWorker:
 
     @property
     def quiet_seconds(self) -> float:
+        """How long the worker may sleep in an idle cluster. It is 0 while a deletion is unfinished."""
         return 0.0 if self._seen else UNTIL_CHANGE
 
     async def work(self) -> Progress:

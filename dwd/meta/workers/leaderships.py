@@ -32,7 +32,7 @@ SETTLE_SECONDS = 10.0
 A node must also be up for this long before it receives a leadership.
 """
 REST_SECONDS = 60.0
-"""The cooldown of a group after a transfer, whether or not it succeeded."""
+"""How long a group's leadership is left alone after a transfer, whether or not the transfer succeeded."""
 MOVES_AT_ONCE = 8
 ASKED_AT_ONCE = 16
 ASK_SECONDS = 2.0
@@ -75,6 +75,7 @@ class LeadershipWorker:
 
     @property
     def quiet_seconds(self) -> float:
+        """How long the worker may sleep in an idle cluster. It is 0 while leaderships may still need to move."""
         return (
             0.0
             if self._leading_since is not None and (self._cooldowns or not self._is_even or self._loads())

@@ -11,7 +11,7 @@ from dwd.meta.local import Consensus
 from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 DOWN_SECONDS = 5.0
-"""A node is marked DOWN after this long without contact.
+"""How long a node may go without contact before it is marked DOWN.
 
 A new leader also waits this long before marking any node down.
 """

@@ -31,7 +31,10 @@ REFUSED_SECONDS_MIN = 0.5
 REFUSED_SECONDS_MAX = 10.0
 """The backoff range for a node that failed to create or drop a replica."""
 STARTING_SECONDS = 10.0
-"""The backoff starts doubling only after this long, because a newly admitted node may still be starting."""
+"""How long a failing node is retried at the shortest interval before its backoff starts to double.
+
+A newly admitted node may still be starting.
+"""
 GROUPS_AT_ONCE = 8
 LEAVING_MAX = 256
 """The most queued requests to delete removed replicas.
@@ -103,7 +106,7 @@ class MembershipWorker:
         self._rng = rng
         self._refusals = Refusals(clock)
         self._idle_groups: dict[GroupId, Topology] = {}
-        """The topology at the time when each group last needed no membership change.
+        """For each group, the topology at the last check that found no membership change to make.
 
         A hibernating group can be skipped until the topology changes, because nothing else about it can change.
         """
@@ -113,6 +116,7 @@ class MembershipWorker:
 
     @property
     def quiet_seconds(self) -> float:
+        """How long the worker may sleep in an idle cluster. It is 0 while a membership change is in progress."""
         return 0.0 if self._is_waiting or self._leaving else UNTIL_CHANGE
 
     async def work(self) -> Progress:

@@ -24,11 +24,17 @@ from dwd.runtime.worker import Progress
 ROWS_A_STEP = 128
 """The rows scanned per step. The group applies nothing during a step, which takes about a millisecond."""
 REST_SECONDS = 3600.0
-"""The interval between checks for replicas that are due."""
+"""How often the worker checks whether any replica is due for a scan."""
 SMALL_ROWS = 10_000
-"""Replicas with fewer rows take a second to scan, so they are scanned at every start, as is the control group."""
+"""The row count below which a replica is scanned at every start, because the scan takes only a second.
+
+The control group is scanned at every start regardless of its size.
+"""
 SCAN_PACE = 8.0
-"""Scanning uses a ninth of the time: about 10,000 rows per second, or 864 million per day."""
+"""The ratio of pause time to scan time.
+
+Scanning thus uses a ninth of the time, and covers about 10,000 rows per second, or 864 million per day.
+"""
 
 SCANNED = counter("dwd.meta.rows_scanned", "Rows scanned for corruption", "{row}", needed_by=Audience.DEVELOPERS)
 
