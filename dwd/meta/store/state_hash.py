@@ -145,7 +145,7 @@ class StateHasher:
         self._group = group
 
     def store(self, position: SnapshotMeta) -> None:
-        """Writes the sums. Call it in the transaction of the batch that ends at `position`."""
+        """Writes each table's hash sum. Call it in the transaction of the batch that ends at `position`."""
         self.settle()
         sums = self._encode()
         self._connection.execute(

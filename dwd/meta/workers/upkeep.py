@@ -20,21 +20,21 @@ from dwd.meta.idle_groups import IdleGroups
 from dwd.runtime.worker import Progress
 
 DRAIN_ROWS = 500
-"""The rows per command, which take a few milliseconds on the group's thread."""
+"""The most rows that one cleanup command deletes. That takes a few milliseconds on the group's thread."""
 TRIM_ROWS = 200
 SWEEP_SECONDS = 30.0
 QUIET_SWEEP_SECONDS = 3_600.0
-"""The sweep interval of an unchanged shard, whose rows can still expire."""
+"""How often an unchanged shard is checked for expired rows. Rows expire with time, even without writes."""
 
 
 @frozen
 class UpkeepOptions:
     list_hours: float = 6.0
-    """A PUT that stages no blocks for this long counts as abandoned."""
+    """How long a PUT may go without adding blocks before it counts as abandoned."""
     upload_days: float = 7.0
-    """A multipart upload that is inactive for this long is aborted."""
+    """How long a multipart upload may be inactive before it is aborted."""
     tombstone_hours: float = 24.0
-    """How far back followers of the change feed may lag."""
+    """How long tombstones are kept. Readers of the change feed must not lag by more than this."""
 
 
 class UpkeepWorker:
@@ -65,6 +65,7 @@ class UpkeepWorker:
 
     @property
     def quiet_seconds(self) -> float:
+        """How long the worker may sleep in an idle cluster before a shard needs cleanup again."""
         client, now = self._client, self._clock.monotonic()
         led = set(filter(client.leads, client.shards()))
         if client.view.topology().shard_map.last_group and led - self._trimmed:

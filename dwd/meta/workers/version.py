@@ -1,4 +1,5 @@
-"""Raises the active version of the groups led here, one step at a time, once every node supports the next version.
+"""Raises the active version of the groups that this node leads, one step at a time. Each step waits until every node
+supports the next version.
 
 Nodes publish their supported versions in the control group (`node.announce`). Down nodes count too, so a node that will
 not return must be removed first. Beyond the versions of release 1.0, the control group advances only when an upgrade is
@@ -31,7 +32,8 @@ _log = structlog.get_logger("dwd.meta")
 class VersionWorker:
     """Raises the groups' active versions up to `newest`, the highest version that this binary supports.
 
-    While `finalizing` returns True, versions above AUTOMATIC are left to the job that finalizes the upgrade.
+    `finalizing` returns whether a job is finalizing an upgrade. While it is, this worker raises no group above
+    AUTOMATIC, because the job does that.
     """
 
     name = "meta.version"

@@ -1,11 +1,11 @@
 """Matches policy conditions on the caller's account, user ID or ARN.
 
-Policies can identify a caller in two forms. In the form that GetCallerIdentity reports, there is one account, and a
-session's ID is `ROLE:SESSION`. In the other form, each user is an account, and all sessions of a role have the ID
-`role/ROLE`.
+Policies can identify a caller in two forms. In the first, which GetCallerIdentity reports, all users share one account,
+and a session's ID is `ROLE:SESSION`. In the second, each user is a separate account, and all sessions of a role have
+the ID `role/ROLE`.
 
-Each policy value is compared with the caller's identity in the same form. A pattern written for one form therefore
-never matches the other by accident.
+Each policy value is compared with the caller's identity in the form that the value uses. A pattern written for one form
+therefore never matches the other by accident.
 """
 
 from __future__ import annotations
@@ -43,9 +43,10 @@ def compile_match(key: str, given: tuple[str, ...], compile_values: Compile, *, 
 
 
 def add_role_ids(texts: tuple[str, ...]) -> tuple[str, ...]:
-    """Returns the policy values, plus copies in which ${aws:userid} expands to `role/ROLE` for a role session.
+    """Returns the policy values, plus an extra copy of each value that uses ${aws:userid}.
 
-    This keeps restrictions that were written for release 1.2 in effect.
+    In the copy, the variable expands to `role/ROLE` for a role session. This keeps restrictions that were written for
+    release 1.2 in effect.
     """
     return (*texts, *(_USER_ID.sub("${aws:PrincipalAccount", text) for text in texts if _USER_ID.search(text)))
 

@@ -24,9 +24,10 @@ from dwd.objects.access.texts import Match, compile_matcher
 from dwd.objects.access.values import read_address, read_date, read_network, read_number
 
 GROUPS, GROUPS_KEPT_FOR = "jwt:groups", "groups-kept-for"
-"""The condition key for a session's groups, and the claim that marks the group list as truncated.
+"""The names of the condition key for a session's groups, and of the claim that marks those groups as incomplete.
 
-That claim lists the digests of the conditions that can still be evaluated with the remaining groups.
+A session omits groups that do not fit into it. The claim then lists the digests of the policy conditions that can still
+be evaluated with the remaining groups.
 """
 _ARN_PARTS = 6
 _ARN = re.compile(r"((?>\$\{[^{}]*+\}|[^:])*+):" * (_ARN_PARTS - 1) + "(.*)", re.DOTALL)
@@ -34,7 +35,7 @@ _ARN = re.compile(r"((?>\$\{[^{}]*+\}|[^:])*+):" * (_ARN_PARTS - 1) + "(.*)", re
 
 
 class Values(Enum):
-    """Which of a key's values have to match."""
+    """The set operator of a condition. It says whether any or all of the request's values for a key must match."""
 
     ONE = ""
     ANY = "ForAnyValue"

@@ -62,7 +62,10 @@ class Decision:
     statement: str = ""
     """The label of the deciding policy statement, if any."""
     absent_keys: tuple[str, ...] = ()
-    """The condition keys that the action's statements use but that dwd never sets. Used only to explain decisions."""
+    """The condition keys that the policy tests for this action, but that dwd never sets.
+
+    They are used only to explain the decision.
+    """
 
     def __str__(self) -> str:
         named = f" ({self.statement})" if self.statement else ""
@@ -213,7 +216,7 @@ def _decide_by_bucket(request: Request, rules: BucketRules, *, owns: bool) -> De
 
 
 def _has_other_owner(request: Request, rules: BucketRules) -> bool:
-    """Returns whether someone other than the bucket's owner controls this action on the object."""
+    """Returns whether the object has a different owner than its bucket, and that owner controls the action."""
     object_rules = request.found
     return (
         object_rules is not None

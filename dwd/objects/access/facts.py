@@ -29,7 +29,7 @@ class RequestFacts:
     tls_version: str = ""
     """The TLS version, such as 1.3. It is empty for plain HTTP."""
     proxy_tls: bool = False
-    """A trusted proxy says that the client has used TLS."""
+    """Whether a trusted proxy reports that the client used TLS."""
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
     query: Mapping[str, str] = field(default_factory=dict, repr=False)
     unix_ms: int = 0
@@ -49,13 +49,13 @@ class RequestFacts:
 
 
 NO_FACTS = RequestFacts()
-"""The attributes of the cluster's internal requests."""
+"""The empty request attributes that the cluster's internal requests use."""
 
 Said = Mapping[str, tuple[str, ...]]
-"""Extra values, by lowercase condition key, that do not come from the request line or headers."""
+"""Explicit values for lowercase condition keys, which cannot be computed from the request line or headers."""
 NOTHING_SAID: Said = MappingProxyType({})
 NOT_CREATING: Said = MappingProxyType({"s3:objectcreationoperation": ("false",)})
-"""The condition key for requests that start a multipart upload or add a part, and so create no object yet."""
+"""Marks a request as not creating an object yet, because it only starts a multipart upload or adds a part."""
 
 
 @fast_dataclass
@@ -71,7 +71,7 @@ class KeyInputs:
 
 
 Source = Callable[[KeyInputs, str], str | tuple[str, ...]]
-"""Returns the value or values of the named key. An empty result means that the request does not have it."""
+"""A function that computes the value or values of a condition key. The result is empty if the request lacks the key."""
 
 
 def build_condition_context(
@@ -168,7 +168,10 @@ def _read_session(inputs: KeyInputs, key: str) -> tuple[str, ...]:
 
 
 def remaining_days(until: str, unix_ms: int) -> str:
-    """Returns s3:object-lock-remaining-retention-days for a date, or an empty string without a valid date."""
+    """Returns the days from `unix_ms` to the date `until`, or an empty string if the date is missing or invalid.
+
+    This is the value of the condition key s3:object-lock-remaining-retention-days.
+    """
     seconds = read_date(until) if until else None
     return "" if seconds is None else str((int(seconds * 1_000) - unix_ms) // DAY_MS)
 
@@ -259,4 +262,7 @@ SOURCES: Mapping[str, Source] = {
     "s3:x-amz-storage-class": _read_header,
     "s3:x-amz-website-redirect-location": _read_header,
 }
-"""Maps each supported condition key to its source. A key that ends in a slash is a prefix for tag names."""
+"""Maps each supported condition key to the function that computes its value.
+
+A key that ends in a slash is a prefix for tag names.
+"""
