@@ -101,5 +101,8 @@ class AccessControl(Protocol):
         said: Said = NOTHING_SAID,
         deadline: float,
     ) -> Decision:
-        """Returns the decision for a hypothetical request by `caller`, with the condition keys in `said`."""
+        """Returns whether a hypothetical request by `caller` would be allowed, and why.
+
+        `said` gives explicit values for the request's condition keys.
+        """
         ...

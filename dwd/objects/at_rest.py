@@ -40,7 +40,7 @@ from dwd.objects.values import ObjectHeaders
 from dwd.runtime.files import Buffer
 
 CIPHERS_MAX = 64
-"""The most part ciphers that a reader caches for one object."""
+"""The most ciphers that are cached while one object is read. Each part of a multipart object has its own."""
 
 _SCHEMES = {
     EncryptionMode.NONE: Scheme.NONE,
@@ -205,7 +205,10 @@ class Protection:
         return sealed, self._build_envelope(packing, self._ensure_data_key() if own_key else b"")
 
     def seal(self, inline: Buffer | None) -> tuple[bytes | None, bytes]:
-        """Returns an object's encrypted inline data and key envelope. The data is None for an object in blocks."""
+        """Returns an object's encrypted inline data and its key envelope.
+
+        For an object stored in blocks, `inline` and the returned data are None.
+        """
         return (None, self.key_envelope()) if inline is None else self.seal_inline(inline)
 
     def key_envelope(self) -> bytes:
@@ -292,11 +295,11 @@ class Unsealer:
         Raises InvalidArgument objects.customer_key_needed or objects.customer_key_not_used, PermissionDenied
         objects.customer_key_wrong, Corrupt, or the errors of `ObjectKeys`.
         """
-        self._keys, self._row, self._ensure_data_key = keys, row, key
-        self._build_envelope = decode_key_envelope(sealing)
+        self._keys, self._row, self._object_key = keys, row, key
+        self._envelope = decode_key_envelope(sealing)
         self._ciphers: dict[bytes, AESGCM] = {}
         self._data_key = b""
-        scheme, box = self._build_envelope.scheme, self._build_envelope.box
+        scheme, box = self._envelope.scheme, self._envelope.box
         if scheme is Scheme.CUSTOMER and not customer:
             raise InvalidArgument(
                 "objects.customer_key_needed",
@@ -312,7 +315,7 @@ class Unsealer:
 
     def packer(self, level: int, salt: bytes) -> Packer | None:
         """Returns the `Packer` that compresses and encrypts a part's blocks, or None if they are stored unchanged."""
-        if self._build_envelope.scheme is Scheme.NONE:
+        if self._envelope.scheme is Scheme.NONE:
             return Packer(level=level, cipher=None) if level else None
         return Packer(level=level, cipher=self._get_cipher(salt))
 
@@ -320,17 +323,17 @@ class Unsealer:
         self, *, packing: int, length: int, plain_length: int, position: int, salt: bytes
     ) -> PackedBlock | None:
         """Returns a block's decoder, or None if it is stored unchanged. Raises Corrupt or VersionRefused."""
-        if not packing and self._build_envelope.scheme is Scheme.NONE:
+        if not packing and self._envelope.scheme is Scheme.NONE:
             return None
-        cipher = None if self._build_envelope.scheme is Scheme.NONE else self._get_cipher(salt)
+        cipher = None if self._envelope.scheme is Scheme.NONE else self._get_cipher(salt)
         return PackedBlock(packing=packing, length=length, plain_length=plain_length, position=position, cipher=cipher)
 
     def open_inline(self, sealed: bytes, size: int) -> Buffer:
         """Decrypts and decompresses an inline object. Raises Corrupt or VersionRefused."""
         data = self._keys.bucket(self._row).inline.open(
-            sealed, context=encryption_context(self._row.name, self._ensure_data_key)
+            sealed, context=encryption_context(self._row.name, self._object_key)
         )
-        packing = self._build_envelope.inline_packing
+        packing = self._envelope.inline_packing
         if not packing:
             return data
         cipher = self._get_cipher(b"") if packing & SEALED else None
@@ -340,24 +343,18 @@ class Unsealer:
     def key_envelope_for(self, key: str) -> bytes:
         """Returns the key envelope for a copy at `key` in the same bucket, which shares this object's blocks."""
         if not self._data_key:
-            return encode_key_envelope(self._build_envelope)
+            return encode_key_envelope(self._envelope)
         box = self._get_wrapping_key(b"").wrap(self._data_key, encryption_context(self._row.name, key))
-        return encode_key_envelope(replace(self._build_envelope, box=box))
+        return encode_key_envelope(replace(self._envelope, box=box))
 
     def _get_wrapping_key(self, customer: bytes) -> WrappingKey:
-        if self._build_envelope.scheme is Scheme.CUSTOMER:
+        if self._envelope.scheme is Scheme.CUSTOMER:
             return customer_key(customer)
-        return (
-            self._keys.named_key(self._build_envelope.name)
-            if self._build_envelope.name
-            else self._keys.bucket(self._row)
-        )
+        return self._keys.named_key(self._envelope.name) if self._envelope.name else self._keys.bucket(self._row)
 
     def _unwrap(self, customer: bytes, box: bytes) -> bytes:
         try:
-            return self._get_wrapping_key(customer).unwrap(
-                box, encryption_context(self._row.name, self._ensure_data_key)
-            )
+            return self._get_wrapping_key(customer).unwrap(box, encryption_context(self._row.name, self._object_key))
         except Corrupt:
             if not customer:
                 raise

@@ -53,7 +53,10 @@ class BucketAccess:
     caller: Caller
     rules: BucketRules | None
     is_minio_compatible: Callable[[str], bool] | None = None
-    """Returns whether a bucket follows MinIO, where read permission suffices to learn that a key is missing."""
+    """A function that returns whether a bucket follows MinIO's rules.
+
+    In such a bucket, a caller needs only read permission to learn that a key is missing.
+    """
 
     def require(self, action: Action, key: str | None = None, *, version: str = "", said: Said = NOTHING_SAID) -> None:
         """Authorizes an action on the bucket or on `key`, ignoring the owner, ACL and tags of any existing object.
@@ -64,9 +67,10 @@ class BucketAccess:
             self._enforce(action, key, version=version, said=said)
 
     def require_upload(self, action: Action, key: str, upload: UploadRow | None) -> None:
-        """Authorizes an action on an upload, like `require`. Its initiator may list its parts and abort it.
+        """Authorizes an action on a multipart upload. Raises PermissionDenied objects.access_denied.
 
-        Callers who may start an upload are allowed to learn that this upload does not exist.
+        The user who started the upload may list its parts and abort it. If `upload` is None, callers who may start an
+        upload are allowed to learn that it does not exist.
         """
         if self.rules is None:
             return

@@ -13,7 +13,7 @@ PIECE_BYTES = 256 * KIB
 
 
 class GivenBody:
-    """Implements `dwd.objects.upload_port.Body`; may be sent more than once."""
+    """An upload body (`dwd.objects.upload_port.Body`) whose data is in memory. It can be read more than once."""
 
     def __init__(self, data: Buffer) -> None:
         self._data = data

@@ -17,7 +17,7 @@ from dwd.base.errors import InvariantViolation
 from dwd.base.frozen import frozen
 
 SCANS_MAX = 16
-"""The most pieces in one policy that may need a character-by-character scan."""
+"""The most pattern pieces with a `?` between two stars that one policy may have. Each needs a slow search."""
 
 
 _CUTS = re.compile(r"([*?])")

@@ -36,7 +36,10 @@ class Statement:
     keys: frozenset[str] = frozenset()
     """The lowercase condition keys that the statement's conditions and variables use."""
     is_extended: bool = False
-    """Whether the statement names another service or s3:LocationConstraint, which requires EXTENDED_VERSION."""
+    """Whether the statement names another AWS service or s3:LocationConstraint.
+
+    Such a statement requires the cluster version EXTENDED_VERSION.
+    """
 
     def covers(self, principal: Principal, resource: str, context: Context) -> bool:
         """Returns whether the principal, resource and conditions match. The caller has already matched the action."""

@@ -15,7 +15,7 @@ from dwd.objects.access.policy_errors import PolicyRule, policy_error
 EVERYONE = "*"
 ROLE = "role/"
 ACCOUNT = "000000000000"
-"""The account that STS reports. In a condition it stands for every user and role."""
+"""The single account ID that STS reports for all callers. In a policy condition, it matches every user and role."""
 
 _USER = re.compile(r"(?:arn:aws[a-z-]*:iam::[^:*]*:user/(?:[^:*]*/)?)?([^:/*\s]+)")
 _ROLE = re.compile(r"arn:aws[a-z-]*:iam::[^:*]*:role/(?:[^:*]*/)?([^:/*\s]+)")

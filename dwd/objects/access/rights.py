@@ -16,9 +16,12 @@ class Rights:
     attached: Policy = field(compare=False)
     """All statements of the policies of the user and its groups, or of the role."""
     limits: tuple[Policy, ...] = field(default=(), compare=False)
-    """The policies of the access key and session. They grant nothing, but all of them must allow a request."""
+    """The policies attached to the access key and to the session, which can only restrict access.
+
+    They grant nothing, but each of them must allow a request.
+    """
     creates_buckets: bool = True
     """Whether the caller may create buckets without a policy that allows it."""
     claims: Mapping[str, tuple[str, ...]] = field(default_factory=dict, compare=False)
-    """The condition keys that a session adds."""
+    """The values of the condition keys that come from the caller's session, such as `jwt:sub`."""
     documents: tuple[str, ...] = field(default=(), repr=False)

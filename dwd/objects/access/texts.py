@@ -29,7 +29,7 @@ class Variable:
 
 
 Match = Callable[[str, Context], bool]
-"""Returns whether a request's value matches any of the policy's values."""
+"""A function that returns whether a request's value matches any of the policy's values."""
 
 
 def compile_matcher(texts: Iterable[str], *, variables: bool, wildcards: bool = True, folded: bool = False) -> Match:

@@ -1,4 +1,4 @@
-"""Checks an API token's access to objects. Its role limits the operations, and its scopes limit the keys.
+"""Checks an API token's access to objects. The token's role limits the operations, and its scopes limit the keys.
 
 This only restricts access. `dwd.objects` separately authorizes the user that the token acts as.
 """

@@ -32,7 +32,7 @@ def read_date(text: str) -> float | None:
 
 
 Network = tuple[int, int, int]
-"""Version, address, and mask as integers."""
+"""An IP network as three integers: the IP version, the network address and the netmask."""
 
 
 @lru_cache(maxsize=READ_MAX)
