@@ -68,9 +68,10 @@ async def set_policy(
 
 
 async def _can_unblock(context: Context, caller: Caller, bucket: str, *, deadline: float) -> bool:
-    """Returns whether a public policy may lift the default public access block, which MinIO does not have.
+    """Returns whether storing a public policy may turn off the bucket's default public access block.
 
-    The block stays if it was set explicitly, or if a compliance framework or a Deny protects it.
+    This is allowed only for MinIO-compatible buckets, because MinIO has no such block. The block stays if it was set
+    explicitly, or if a compliance framework or a Deny protects it.
     """
     if BLOCK in context.rules.documents(bucket) or not context.rules.is_minio_compatible(bucket):
         return False

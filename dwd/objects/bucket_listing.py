@@ -19,7 +19,7 @@ from dwd.objects.values import BucketInfo, Caller
 PAGE = 1_000
 BUCKETS_A_TURN = 50
 _SHOWING = (Action.LIST_BUCKET, Action.GET_BUCKET_LOCATION)
-"""Either action makes a bucket appear in a listing, as in MinIO.
+"""The actions that make a bucket visible in a listing. As in MinIO, permission for either one is enough.
 
 MinIO's `readonly` policy allows GetBucketLocation but not ListBucket.
 """

@@ -1,7 +1,8 @@
 """Creates, configures, reads and deletes buckets.
 
 By default, the bucket's owner owns every object and public access is blocked. The request or a cluster setting can
-relax this. Such settings are stored after the bucket is created, so until then it is more restrictive, never less.
+relax these defaults. The relaxed settings are stored after the bucket is created. In between, the bucket is more
+restrictive than requested, never less.
 """
 
 from __future__ import annotations
@@ -119,10 +120,10 @@ def _authorize_initial_settings(
 
 
 def _choose_owner(context: Context, caller: Caller) -> str:
-    """Returns a new bucket's owner.
+    """Returns the user who will own a new bucket.
 
-    Roles and users from MinIO have only the rights of their policies, so they do not own what they create. An
-    administrator can still name such a user as the owner.
+    This is normally the caller. Roles, and users imported from MinIO, have only the rights of their policies, so their
+    buckets belong to the shared STS_USER. An administrator can still name a MinIO user as the owner.
     """
     attributes = context.meta.view.iam(Entity.USER, caller.user)
     is_from_minio = MINIO_USER in attributes and NO_NEW_BUCKETS in attributes and not caller.admin

@@ -1,10 +1,11 @@
 """Enforces the retention periods and legal holds of data classes.
 
-A bucket whose classes retain anything has object lock, so overwrites and plain deletes destroy nothing. Clients,
-lifecycle rules and bulk deletion all check here before they delete a version permanently.
+A bucket whose data classes require retention or a hold has object lock enabled, so overwrites and plain deletes destroy
+nothing. Client requests, lifecycle rules and bulk deletion all consult this module before they delete a version
+permanently.
 
-Invariant: classification changes fence writers. Once a hold is acknowledged, shards refuse every command that was
-built without it.
+Invariant: a classification change blocks writers that have not seen it. Once a hold is acknowledged, shards refuse
+every command that was built without that hold.
 """
 
 from __future__ import annotations

@@ -33,7 +33,10 @@ _REGIONAL = (Consistency.LOCAL, Consistency.EVENTUAL)
 async def read_at_consistency_level(
     context: Context, at: BucketAccess, key: str, version: int, query: Query[A], *, deadline: float
 ) -> A:
-    """Queries a version at the request's consistency level. Raises as `require_served` and `Majority` do."""
+    """Runs a query about an object version at the request's consistency level.
+
+    Raises the errors of `require_served` and `Majority`.
+    """
     meta, restores = context.meta, context.restores.running()
     if restores and (remote := await restores.find(at.row, key, version, deadline=deadline)):
         return await answer_from_remote(remote, at.row, key, version, query)
@@ -71,12 +74,12 @@ async def begin_write(
 ) -> Majority | None:
     """Prepares a write at the request's consistency level.
 
-    For a quorum write, returns the `Majority` of regions to pass to `end_write`. Otherwise returns None.
+    For a quorum write, returns the `Majority` of regions to pass to `end_write`. Otherwise returns None. Raises the
+    errors of `require_served` and `OtherRegions`, before anything is written.
 
-    Raises as `require_served` and `OtherRegions` do, before anything is written.
-
-    A `blind` write does not depend on the key's contents. Other writes first fetch the version that a read would see.
-    Otherwise a deletion would find nothing to delete, and the object would arrive afterwards.
+    Set `blind` if the write does not depend on the key's current contents. For other writes, the version that a read
+    would see is first copied into this region. Without that, a deletion could find nothing to delete, and the object
+    would arrive afterwards.
     """
     restores = None if blind else context.restores.running()
     if restores and (remote := await restores.find(row, key, version, deadline=deadline)):

@@ -45,7 +45,10 @@ async def load_validator(context: Context, row: BucketRow, *, deadline: float) -
 
 
 def require_same_rules(seen: BucketRow, now: BucketRow) -> BucketRow:
-    """Returns `now`, the bucket's current row. Raises Unavailable if its content rules differ from `seen`'s."""
+    """Checks that a bucket's content rules are the same in its earlier row `seen` and its current row `now`.
+
+    Returns `now`. Raises Unavailable if the rules have changed.
+    """
     if seen.rules != now.rules:
         raise rules_changed_error(now.name)
     return now

@@ -1,4 +1,5 @@
-"""Implements the jobs `bucket.empty` and `object.delete`, which delete what a bucket or prefix held when they began.
+"""Implements the jobs `bucket.empty` and `object.delete`. They delete the objects that existed in a bucket, or under a
+prefix, when the job began.
 
 Locked versions do not stop other deletions. At the end, the job fails and lists the first few locked versions.
 """
@@ -81,8 +82,9 @@ class EmptyingKind:
             raise _build_locked_error(progress)
 
     async def verify(self, job: RunningJob) -> None:
-        """Reports what was deleted and what remains. The last pass proved that all remaining objects are newer than the
-        job.
+        """Reports what was deleted and what remains.
+
+        Nothing more needs verifying: the last pass proved that all remaining objects are newer than the job.
         """
         listing = self._make_listing(job.arguments)
         row = (await self._meta.read(GetJob(job=job.id), deadline=listing.soon())).job
@@ -103,7 +105,7 @@ class EmptyingKind:
         job.conclude(f"{verb} {amount} {job.plan.unit} in {listing.spec.description}{newer}{late}")
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Does nothing, because deletions are not undone."""
+        """Handles the job's cancellation. There is nothing to clean up, because deletions are not undone."""
 
     async def _wait_for_regions(self, job: RunningJob, bucket: str, until: int) -> None:
         limit = self._clock.monotonic() + REGIONS_SECONDS

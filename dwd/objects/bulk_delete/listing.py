@@ -22,9 +22,10 @@ GLANCE_PAGES = 10
 
 @frozen
 class Page:
-    """Versions in key order, newest first. If `more` is set, the next page starts after `key` and `version`.
+    """One page of object versions, in key order and newest first within a key.
 
-    Their locks include the retention that their data classes require.
+    If `more` is set, the next page starts after `key` and `version`. Each version's lock includes the retention that
+    its data classes require.
     """
 
     rows: tuple[ObjectRow, ...]
@@ -50,7 +51,7 @@ class Listing:
     spec: DeleteSpec
 
     async def bucket(self) -> BucketRow:
-        """Returns the bucket as the control group has it now. Raises NotFound."""
+        """Reads the bucket's current row from the control group. Raises NotFound."""
         row = (await self.meta.read(GetBucket(name=self.spec.bucket), deadline=self.soon())).bucket
         if row is None or row.state is not BucketState.ACTIVE:
             raise NotFound(
@@ -75,6 +76,10 @@ class Listing:
         return Versioning.OFF if self.spec.all_versions else bucket.versioning
 
     async def page(self, bucket: BucketRow, key: str, version: int) -> Page:
+        """Returns the page of versions that follows `key` and `version`.
+
+        If the job only adds delete markers, the page has only current versions.
+        """
         name, prefix = self.spec.bucket, self.spec.prefix
         if self.delete_marker_mode(bucket) is not Versioning.OFF:
             current = ListObjects(bucket=name, prefix=prefix, after=key, limit=PAGE)

@@ -1,4 +1,7 @@
-"""Defines the cursor of a bulk deletion job. It refers to keys and never to shards, which can split and merge."""
+"""Defines the saved progress of a bulk deletion job.
+
+Progress refers to keys and never to shards, because shards can split and merge.
+"""
 
 from __future__ import annotations
 
@@ -25,10 +28,10 @@ class Phase(StrEnum):
 @frozen
 class Progress:
     until: Stamp
-    """Versions written after this timestamp are kept."""
+    """The time at which the job began. Versions written later are kept."""
     phase: Phase
     key: str = ""
-    """The phase resumes after this key and its `version` or `upload`."""
+    """The last key processed. With `version` or `upload`, it marks where the current phase resumes."""
     version: int = 0
     upload: str = ""
     counted: int = 0
