@@ -59,7 +59,7 @@ from dwd.runtime.turns import run_in_steps
 
 KEPT_MAX = 256
 DOCUMENTS_AT_ONCE = 4
-"""Limits concurrent schema checks, since a parsed document takes ten times its size in memory."""
+"""The most objects validated against a JSON schema at once. A parsed document takes ten times its size in memory."""
 BUCKET_LOOKS_MAX = 3
 ROWS_A_PIECE = 32
 """The number of listing rows converted between yields to the event loop.
@@ -170,7 +170,8 @@ async def propose(
 ) -> Receipt:
     """Proposes the command that `make` builds from the bucket's row. Retries if the shard knows a newer row.
 
-    Blocks written under an older storage policy are accepted, marked with their new target, and re-encoded later.
+    If the bucket's storage policy changed during the write, the blocks already written are still accepted. They are
+    marked to be re-encoded under the new policy later.
     """
     written_under = row
     for _ in range(BUCKET_LOOKS_MAX):
@@ -319,8 +320,8 @@ def require_object(answer: ObjectAnswer, bucket: str, key: str, version: str = "
 def origin_for(meta: MetaClient, row: BucketRow) -> RequestOrigin | None:
     """Returns the request details to include in event notifications.
 
-    Returns None for internal work, and for buckets without notification rules. Adding rules raises the bucket's epoch,
-    so a `row` that is newer than the local control state is assumed to have rules.
+    Returns None for internal work, and for buckets without notification rules. Adding rules raises the bucket's epoch.
+    If `row` has a newer epoch than this node's control state, the bucket is therefore assumed to have rules.
     """
     view = meta.view
     if KIND not in view.documents(row.name) and (local_row := view.bucket(row.name)) and local_row.epoch >= row.epoch:

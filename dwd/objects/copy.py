@@ -1,4 +1,5 @@
-"""Copies objects and parts. Within a shard, blocks are shared; small objects and other copies are rewritten.
+"""Copies objects and parts. A copy within one shard shares the source's blocks. For small objects and all other copies,
+the data is written again.
 
 A copied part can refer to byte ranges of its source's blocks, so that no byte is written (ADR 0053).
 """
@@ -51,16 +52,16 @@ from dwd.objects.write_screen import is_screened
 from dwd.runtime.files import Buffer
 
 COPY_BYTES_MAX = 5 * 1024**3
-"""S3's limit of one copy; larger objects are copied part by part."""
+"""The largest object that S3 allows in a single copy request. Larger objects are copied part by part."""
 KEPT_PER_BYTE_MAX = 3
-"""The highest ratio of the size of the shared blocks to the size of the part that shares them.
+"""Limits block sharing: the source blocks may be at most this many times the size of the copied part.
 
-Sharing keeps whole blocks from being freed, so a part that uses less of them is copied instead.
+Sharing prevents whole blocks from being freed. A part that uses only a little of its blocks is copied instead.
 """
 
 
 class ReaderBody:
-    """An opened object as the body of an upload."""
+    """Adapts an object reader for use as the body of an upload."""
 
     def __init__(self, reader: ObjectReader, checksum: Checksum | None) -> None:
         self._reader = reader

@@ -32,7 +32,7 @@ _POLYNOMIALS: dict[ChecksumKind, tuple[int, int]] = {
     ChecksumKind.CRC32C: (32, 0x82F63B78),
     ChecksumKind.CRC64NVME: (64, 0x9A6C9329AC4BC9B5),
 }
-"""Width in bits and reflected polynomial."""
+"""The width in bits and the reflected polynomial of each CRC algorithm."""
 PARTS_A_PIECE = 50
 """The number of CRCs combined between yields. Each CRC takes up to 0.1 ms."""
 _MATRIX_CACHE: dict[tuple[ChecksumKind, int], list[int]] = {}

@@ -37,7 +37,7 @@ class ContentRules:
     bytes_max: int = 0
     """The maximum object size."""
     types: tuple[str, ...] = ()
-    """The allowed content types, both as declared and as detected."""
+    """The allowed content types. Both the declared type and the type detected from the data are checked."""
     key: str = ""
     """A pattern that each key must match in full."""
     plain_keys: bool = False

@@ -85,7 +85,10 @@ class ContentValidator:
             raise field_error("object.size", rule, allowed, refusal, size=size, max_size_allowed=self.bytes_max)
 
     def check_leading_bytes(self, headers: ObjectHeaders, head: bytes) -> None:
-        """Checks the first HEAD_BYTES of the object, or all of a shorter one."""
+        """Checks that the content type detected from the object's first bytes fits its declared type.
+
+        `head` is the first HEAD_BYTES of the object, or all of a shorter object.
+        """
         if not self.rules.types:
             return
         detected_type = sniff_content_type(_decompress(headers, head, HEAD_BYTES, TYPES))

@@ -82,9 +82,10 @@ def decode_if_extended(encoded: bytes) -> ObjectHeaders:
 
 
 def origin_of(encoded: bytes, stamp: int) -> Origin | None:
-    """Returns the original version ID, timestamp and ETag of an imported version, or None.
+    """Returns the original version ID, timestamp and ETag of an imported version, or None if it was not imported.
 
-    A copy may inherit these headers. They therefore count only if their timestamp equals `stamp`, the version's own.
+    A copy of an imported version may inherit these fields. They are therefore valid only if their timestamp equals
+    `stamp`, the timestamp of the version that has the headers.
     """
     origin = decode_if_extended(encoded).origin if b'"origin":[' in encoded else None
     return origin if origin is not None and origin.stamp == stamp else None

@@ -18,7 +18,7 @@ from dwd.base.units import DAY_MS, KIB
 from dwd.objects.core.lifecycle_rules import Move, Rule, Rules, SmallObjects, When
 
 LATEST_MS = 253_402_214_400_000
-"""The last day of 9999, so that years sent to clients have four digits."""
+"""The latest supported date, in Unix ms. It is the last day of 9999, so that years sent to clients have four digits."""
 SMALL_OBJECT_BYTES = 128 * KIB
 STANDARD = "STANDARD"
 INTELLIGENT = "INTELLIGENT_TIERING"
@@ -68,7 +68,7 @@ class VersionFacts:
     """The number of newer noncurrent versions of the key."""
     marker: bool = False
     alone: bool = False
-    """The key has no other version."""
+    """Whether this is the key's only version."""
 
 
 class Kind(IntEnum):

@@ -20,7 +20,7 @@ from dwd.base.errors import Corrupt
 from dwd.base.frozen import frozen
 
 LIFECYCLE = "lifecycle"
-"""The kind of a bucket's document that holds its rules."""
+"""The kind of the bucket document that stores lifecycle rules."""
 
 
 @frozen
@@ -87,12 +87,12 @@ class Rule:
     """Whether to remove a delete marker once the key has no other versions."""
     moves: tuple[Move, ...] = ()
     noncurrent_days: int | None = None
-    """Versions are deleted this many days after they become noncurrent."""
+    """The number of days after which a noncurrent version is deleted, counted from when it became noncurrent."""
     noncurrent_kept: int = 0
     """The number of newest noncurrent versions that are exempt from expiration."""
     noncurrent_moves: tuple[Move, ...] = ()
     abort_days: int | None = None
-    """Incomplete uploads are aborted this many days after they start."""
+    """The number of days after which an incomplete upload is aborted, counted from its start."""
 
 
 class SmallObjects(Enum):
