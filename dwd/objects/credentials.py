@@ -27,9 +27,10 @@ from dwd.runtime.clock import SystemClock
 
 OPENED_MAX = 10_000
 _UNDATED_SESSION_MS = 12 * 3_600_000
-"""The lifetime assumed for session tokens of release 1.2, which have no issue time.
+"""The lifetime assumed for session tokens of release 1.2, which do not record when they were issued.
 
-It is the maximum lifetime, so a policy that denies old tokens also applies to them.
+The maximum lifetime gives the earliest possible issue time. A policy that denies old tokens therefore also applies to
+these tokens.
 """
 _USERS = (Part.USERS,)
 
@@ -158,7 +159,7 @@ class ControlCredentials:
 def _build_revoked_error() -> PermissionDenied:
     """Returns the error for a revoked session.
 
-    It is not Unauthenticated, which counts toward a lockout for guessing credentials. A token that was once valid is
-    not a guess.
+    The error is PermissionDenied, because Unauthenticated counts toward a lockout for guessing credentials. A token
+    that was once valid is not a guess.
     """
     return PermissionDenied("s3.invalid_token", "The session has been revoked. Request a new one.")

@@ -25,10 +25,13 @@ _KNOWN = ZSTD | SEALED
 SAVING_MIN = 0.05
 """The minimum fraction that compression must save to be used."""
 COMPRESS_BYTES_MIN = 512
-"""Smaller blocks are not compressed, because the seek table would cancel the savings."""
+"""The smallest block that is compressed. For a smaller block, the seek table would cancel the savings."""
 SAMPLE_BYTES = 8 * KIB
 SAMPLES = 4
-"""The number of samples compressed first. They detect incompressible data at a hundredth of the cost."""
+"""The number of samples of a block that are compressed as a trial.
+
+The trial detects incompressible data at a hundredth of the cost of compressing the block.
+"""
 
 if sealed_length(BLOCK_BYTES) > PACKED_BLOCK_BYTES_MAX:
     raise InvariantViolation("an encrypted block must fit its limit")
@@ -54,7 +57,7 @@ _PACKED_TYPES = (
     "application/x-brotli",
 )
 _UNCOMPRESSED_TYPES = ("image/svg", "image/bmp", "image/x-ms-bmp", "audio/wav", "audio/x-wav", "image/tiff")
-"""The types that match _PACKED_TYPES although they are not compressed."""
+"""The content types that are not compressed, although they start with a prefix in _PACKED_TYPES."""
 
 
 def is_packed_type(content_type: str, content_encoding: str) -> bool:
@@ -73,7 +76,10 @@ class Packed:
 
 @frozen
 class Packer:
-    """Packs the blocks of one upload. A `level` of 0 disables compression, and no `cipher` disables encryption."""
+    """Compresses and encrypts the blocks of one upload.
+
+    Compression is off if `level` is 0. Encryption is off if `cipher` is None.
+    """
 
     level: int
     cipher: AESGCM | None

@@ -11,7 +11,7 @@ from dwd.base.frozen import fast_dataclass, frozen
 
 @fast_dataclass
 class ByteRange:
-    """[start, end) of an object, already resolved against its size."""
+    """The byte range [start, end) of an object, already resolved against the object's size."""
 
     start: int
     end: int
