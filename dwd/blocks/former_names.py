@@ -19,7 +19,7 @@ NOTED_MAX = 100_000
 
 
 class PacedFragments:
-    """Wraps `Fragments`, and gives every read the same purpose."""
+    """Wraps `Fragments` and tags every read with one fixed `Purpose`, ignoring the caller's."""
 
     def __init__(self, fragments: Fragments, purpose: Purpose) -> None:
         self._fragments, self._purpose = fragments, purpose
@@ -66,7 +66,7 @@ def repair_reader(
     balancer: Balancer,
     purpose: Purpose,
 ) -> BlockReader:
-    """Returns a reader that waits for paced devices instead of hedging."""
+    """Returns a block reader for repair. It waits for rate-limited devices instead of sending hedged reads."""
     return BlockReader(
         topology=topology,
         fragments=fragments,

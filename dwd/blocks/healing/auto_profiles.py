@@ -1,4 +1,7 @@
-"""Applies the rules of `dwd.blocks.placement.core.conversion` to the buckets and blocks of this cluster."""
+"""Decides which blocks the `auto` profile converts to another redundancy scheme.
+
+The rules are in `dwd.blocks.placement.core.conversion`. This module applies them to the cluster's current state.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,7 @@ from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.view import ControlView
 
 CONVERSION_VERSION = 20
-"""The first cluster version that converts blocks which still fit the layout.
+"""The first cluster version that converts a block even if the layout still has enough devices for its scheme.
 
 Earlier versions leave such blocks alone, because an upgrade waits for repair at every node.
 """
@@ -119,7 +122,9 @@ class AutoProfiles:
         return node.standing is not NodeStanding.ACTIVE or (row.draining and not with_node)
 
     def _can_write(self, scheme: Profile) -> bool:
-        """Returns whether the devices that are up can hold the scheme as safely as the whole layout."""
+        """Returns whether enough devices are up to write the scheme without losing any tolerance of node or zone
+        failures.
+        """
         if self._writable is None or self._writable[0] != self.revision:
             views = (self._topology.devices().get(placed.device) for placed in self._topology.layout().devices)
             writable = [view for view in views if view and view.health is DeviceHealth.UP and view.writable]

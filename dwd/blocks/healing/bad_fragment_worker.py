@@ -1,8 +1,8 @@
-"""Hands the corrupt fragments that a scrub or compaction found on this node to repair.
+"""Tells repair about the corrupt fragments that a scrub or compaction found on this node.
 
-Only the key is reliable, because the fragment's header may be the corrupt part. So every shard is asked for a row that
-refers to it, and that row marks the fragment as missing. Repair then finds it even if this node fails.
-A corrupt fragment that no shard refers to is deleted.
+Only a fragment's key is reliable, because its header may be the corrupt part. So every shard is asked for a row that
+refers to the fragment. The fragment is marked as missing in that row, so repair finds it even if this node fails. A
+corrupt fragment that no shard refers to is deleted.
 """
 
 from __future__ import annotations

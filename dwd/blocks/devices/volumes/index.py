@@ -40,7 +40,10 @@ from dwd.runtime.sqlite_errors import find_exhaustion_errno
 from dwd.runtime.system_errors import build_shortage_error
 
 FORMATS = (2,)
-"""A new index uses the first format. Offline migrations upgrade it (`dwd.features.upgrade.offline`)."""
+"""The index format versions that this release can open.
+
+A new index uses the first one. Offline migrations upgrade it (`dwd.features.upgrade.offline`).
+"""
 APPLICATION_ID = 0x64776278
 FLUSH_ROWS_MAX = 2_000
 """The maximum number of rows per transaction. Readers are blocked while one runs."""
@@ -48,7 +51,10 @@ RECENT_MAX = 16_384
 """The number of fragment locations cached in memory per device."""
 
 _OFFSET_BITS = 40
-"""Volumes are smaller than 2^40 bytes, and there are fewer than 2^24 of them."""
+"""The number of low bits of a copy id that hold the offset. The other bits hold the volume number.
+
+Volumes are smaller than 2^40 bytes, and there are fewer than 2^24 of them.
+"""
 
 _SCHEMA = """
 CREATE TABLE fragments (
@@ -288,7 +294,7 @@ class FragmentIndex:
             )
 
     def _update_usage(self, uses: dict[int, VolumeUse], piece: Sequence[tuple[FragmentKey, Place | None]]) -> set[int]:
-        """Adds the effect of `piece` to `uses`, and returns the affected volumes."""
+        """Applies the index changes in `piece` to the per-volume totals in `uses`, and returns the affected volumes."""
         touched: set[int] = set()
         for key, place in piece:
             row = self._db.execute(_PLACE_OF, (key.block, key.index)).fetchone()

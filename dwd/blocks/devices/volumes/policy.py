@@ -14,13 +14,13 @@ from dwd.runtime.journal.frames import Frame
 
 @dataclass(slots=True)
 class Note:
-    """Travels with submitted frames to the writer thread, which sets `tail` to the position where their batch ended."""
+    """Tells the submitter of frames where their batch ended. The writer thread sets `tail` to that position."""
 
     tail: Tail | None = None
 
 
 class VolumePolicy:
-    """The journal policy under which each segment is a volume."""
+    """Makes the journal write each of its segments as a volume file."""
 
     def __init__(self, directory: Path, *, volume_bytes: int, allocate_bytes: int) -> None:
         self._directory = directory

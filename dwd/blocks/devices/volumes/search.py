@@ -22,11 +22,14 @@ from dwd.runtime.journal.scan import Gap, ScannedBatch, SegmentScan
 from dwd.runtime.journal.segments import HEADER_BYTES
 
 SEARCH_BYTES = 16 * MIB
-"""One step of the search reads whole batches until it has read this many bytes."""
+"""The number of bytes after which one step of the search stops. A step always reads whole batches."""
 
 
 class VolumeSearch:
-    """Finds fragments that were deleted before the search began. Volumes numbered below `first` are done."""
+    """A resumable search for fragments that were deleted before the search began.
+
+    Volumes numbered below `first` have already been searched.
+    """
 
     def __init__(self, volumes: Volumes, buckets: frozenset[str], first: int = 0) -> None:
         self.first = first

@@ -20,29 +20,31 @@ from dwd.runtime.journal.segments import HEADER_BYTES
 VOLUME_BYTES = 1 * GIB
 VOLUME_BYTES_MIN = 16 * MIB
 VOLUMES_MIN = 32
-"""A device fits at least this many volumes, unless they already have the minimum size."""
+"""The minimum number of volumes that must fit on a device. Volumes shrink to meet it, down to VOLUME_BYTES_MIN."""
 ALLOCATE_BYTES = 64 * MIB
 ALLOCATIONS = 4
-"""A volume is allocated in at least this many steps."""
+"""The minimum number of steps in which a volume's disk space is preallocated."""
 ALLOCATE_BYTES_MIN = MIB // 4
 ALLOCATE_SHARE = 1 / 32
-"""An allocation step is at most this share of the bytes stored on the device."""
+"""The largest preallocation step, as a share of the bytes stored on the device."""
 RESERVE_SHARE = 0.05
-"""Client writes are refused when less than this share of the file system is free."""
+"""The share of the file system that clients cannot fill. Their writes are refused when less is free."""
 ROOM_SHARE = 0.01
-"""Repair writes are refused when less than this share is free. Deletions and compaction continue."""
+"""The share of the file system reserved for deletions and compaction. Repair writes are refused when less is free."""
 ROOM_SHARE_MAX = 1 / 8
 REPAIR_SHARE_MAX = 1 / 32
 REPAIR_BYTES = 64 * MIB
 LIVE_SHARE = 0.5
-"""A volume is compacted when less than this share of it is live."""
+"""The compaction threshold of a volume. The volume is compacted when less than this share of it is live."""
 LIVE_SHARE_DEVICE = 0.9
-"""While less than this share of a device's stored bytes is live, the device's emptiest volume is compacted.
+"""The compaction threshold of a whole device.
+
+While less than this share of the device's stored bytes is live, its emptiest volume is compacted.
 
 Compaction then copies at most 9 bytes for each byte that it frees.
 """
 LIVE_SHARE_SHORT = 0.95
-"""Replaces LIVE_SHARE once a device's free space has fallen to its reserve."""
+"""The compaction threshold that replaces LIVE_SHARE once a device's free space has fallen to its reserve."""
 
 if 2 * (FRAME_BYTES_MAX + FRAME_HEADER_BYTES + BATCH_HEADER_BYTES) + HEADER_BYTES > VOLUME_BYTES_MIN:
     raise InvariantViolation("the largest fragment must fit in half of the smallest volume")

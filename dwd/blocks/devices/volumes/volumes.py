@@ -39,7 +39,7 @@ from dwd.runtime.os_files import read_once
 OVERLAY_FLUSH_ROWS = 4_096
 """The number of unflushed changes at which a flush is due."""
 OVERLAY_ROWS_MAX = 200_000
-"""At this many unflushed changes, puts are refused because the index is too slow or cannot be written."""
+"""The number of unflushed changes at which puts are refused. The index is then too slow or cannot be written."""
 MOVES_MAX = 3
 """The maximum number of times that a read is retried because compaction moved the fragment during the read."""
 
@@ -63,7 +63,9 @@ class Volumes:
         writable: bool = True,
         on_damaged: Callable[[IndexDamaged], None] | None = None,
     ) -> None:
-        """If `writable` is false, the device is never modified and every append is refused.
+        """Sets up the volumes without opening them.
+
+        If `writable` is false, the device is never modified and every append is refused.
 
         `on_damaged` is called when an operation finds the index damaged.
         """
@@ -73,7 +75,7 @@ class Volumes:
         self.policy = VolumePolicy(directory, volume_bytes=volume_bytes, allocate_bytes=allocate_bytes)
         self.directory = directory
         self.maintenance = asyncio.Lock()
-        """Held while the overlay moves into the index table, and while a volume is compacted."""
+        """The lock that is held while the overlay is flushed to the index table, and while a volume is compacted."""
         self._pool = pool
         self._overlay: dict[FragmentKey, Place | None] = {}
         self._unsynced_deletes: dict[FragmentKey, int] = {}
@@ -89,7 +91,10 @@ class Volumes:
         self.open_files = OpenFiles(files, self.policy.path)
 
     async def open(self, name: str, on_fatal: Callable[[DwError], None]) -> Recovered:
-        """Recovers, then accepts appends. `on_fatal` is called if a sync fails, which makes the device unusable."""
+        """Runs recovery and then starts to accept appends.
+
+        `on_fatal` is called if a sync fails, which makes the device unusable.
+        """
         recovered = await self.run(
             lambda: recover(self.files, self.directory, self.journal, self.index, writable=self._writable)
         )
