@@ -1,8 +1,8 @@
-"""Compacts bundles when less than half of their data is live. A bundle is a block that several small objects share, and
-those objects are its members.
+"""Compacts bundles when less than half of their data is live.
 
-An object that changed its storage class gets its own block. A daily pass also rewrites bundles that are 1/8 or more
-dead, which copies at most 7 bytes to free one.
+A bundle is a block that several small objects share, and those objects are its members. An object that changed its
+storage class gets its own block. A daily pass also rewrites bundles that are 1/8 or more dead, which copies at most 7
+bytes to free one.
 
 The new block is durable before it is committed, and the shard rejects it if a member was deleted meanwhile. The old
 block is garbage-collected once it has no members. Readers with a stale row reload it (`dwd.objects.read`).
@@ -36,7 +36,10 @@ from dwd.runtime.worker import Progress
 
 STEP_SECONDS = 30.0
 YOUNG_MS = 30_000
-"""A bundle younger than this is not compacted. It may look empty only because its objects are not committed yet."""
+"""The minimum age at which a bundle is compacted.
+
+A younger bundle may look empty only because its objects are not committed yet.
+"""
 
 _MOVED = metrics.counter(
     "dwd.blocks.members.moved",
@@ -61,7 +64,7 @@ class BundleWorker:
         young_ms: int = YOUNG_MS,
         passes: Passes | None = None,
     ) -> None:
-        """Without `passes` there is no daily pass."""
+        """Creates the worker. The daily pass runs only if `passes` is given to store its progress."""
         self._passes = passes
         self._meta, self._clock, self._young_ms = meta, clock, young_ms
         self._rewriter = BundleRewriter(meta=meta, store=store, clock=clock)
@@ -71,6 +74,7 @@ class BundleWorker:
 
     @property
     def quiet_seconds(self) -> float:
+        """How long this worker may sleep while the cluster is idle."""
         led = filter(self._meta.leads, self._meta.shards())
         return self._idle_groups.seconds_left(led, self._meta.position, self._clock.monotonic())
 
@@ -140,7 +144,10 @@ class BundleRewriter:
     def __init__(self, *, meta: MetaClient, store: BlockStore, clock: Clock) -> None:
         self._meta, self._store, self._clock = meta, store, clock
         self.unwritable: set[str] = set()
-        """The buckets with too few writable devices. Reading their other bundles would be wasted work."""
+        """The buckets for which a rewrite found too few writable devices.
+
+        Their other bundles are skipped, because reading those would be wasted work.
+        """
 
     async def rewrite(self, group: GroupId, bucket: BucketRow, bundle: BundleRow) -> None:
         """Rewrites the bundle, unless the shard rejects the change.

@@ -36,9 +36,9 @@ PAGE = 16
 """The number of blocks per step. They are processed serially, unless they move to or from a remote tier."""
 SMALL_BYTES_MAX = 512 * KIB
 SMALL_AT_ONCE_MAX, LARGE_AT_ONCE_MAX = 32, 6
-"""Small and large blocks have separate concurrency limits.
+"""The maximum numbers of small and of large blocks that move to or from a remote tier at once.
 
-Small blocks transfer quickly even on a link that a single large block saturates.
+The limits differ because small blocks transfer quickly even on a link that a single large block saturates.
 """
 
 
@@ -53,7 +53,7 @@ class _PageResult:
 
 
 class ClassWorker:
-    """Converts due blocks to the profile of their storage class."""
+    """Re-encodes the blocks whose storage class has changed, using the profile of the new class."""
 
     name = "blocks.classes"
     idle_seconds = 15.0
@@ -67,6 +67,7 @@ class ClassWorker:
 
     @property
     def quiet_seconds(self) -> float:
+        """How long this worker may sleep while the cluster is idle."""
         return self._idle_groups.seconds_left(
             self._catalogue.groups(), self._catalogue.position, self._clock.monotonic()
         )

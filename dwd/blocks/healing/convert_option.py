@@ -1,4 +1,7 @@
-"""Records a profile job's `convert` option in the bucket's setting, so that repair follows it too."""
+"""Keeps a bucket's auto-convert setting in step with the `convert` option of a `bucket.profile` job.
+
+Repair reads that setting, so it does not convert the blocks that the job was told to leave alone.
+"""
 
 from __future__ import annotations
 

@@ -33,16 +33,19 @@ AT_ONCE = 4
 BEGIN_SHARE = 0.1
 """A conversion may start only in this first share of a batch's time. Blocks not started by then are requeued."""
 FINISH_SHARE = 0.75
-"""Conversions must finish within this share of a batch's time, which leaves the rest for other repairs."""
+"""The share of a batch's time within which conversions must finish. The rest is left for other repairs."""
 DRAWS_MAX = 256
-"""This many block ids are tried to find a partition whose devices all accept data."""
+"""The maximum number of new block ids to try in search of one whose assigned devices all accept data."""
 SPACE_CHECK_SECONDS = 5.0
 FREE_SHARE_MIN = 0.1
-"""A device is nearly full once less than this share of its space is free. The rest is left to clients."""
+"""The share of free space below which a device counts as nearly full. That space is left to clients."""
 
 
 class Converter:
-    """Converts a few blocks at a time. Urgent repairs have their own limit, so they do not wait for the others."""
+    """Re-encodes a few blocks at a time.
+
+    Urgent repairs have their own concurrency limit, so they do not wait behind ordinary repairs.
+    """
 
     def __init__(
         self,
@@ -68,7 +71,7 @@ class Converter:
     ) -> dict[BlockId, RepairResult]:
         """Converts the blocks that need another scheme, and returns the result of each conversion.
 
-        A failed conversion has no result if its only purpose was to save space.
+        A failed conversion is left out of the results if its only purpose was to save space.
         """
         purpose, began = Purpose.URGENT if urgent else Purpose.REPAIR, self._clock.monotonic()
         begin_by, finish_by = (began + share * (deadline - began) for share in (BEGIN_SHARE, FINISH_SHARE))

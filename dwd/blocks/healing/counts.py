@@ -20,8 +20,10 @@ EXPOSED_MAX = 10_000
 
 @frozen
 class HealthCounts:
-    """Counts blocks. A `degraded` block has a missing or handed-off fragment. A block is `at_risk` if losing one more
-    node makes it unreadable, or one more device if the layout never tolerated the loss of a node.
+    """The numbers of degraded and at-risk blocks.
+
+    A `degraded` block has a missing or handed-off fragment. A block is `at_risk` if losing one more node makes it
+    unreadable. If the layout never tolerated the loss of a node, one more device counts instead.
     """
 
     degraded: int = 0
@@ -38,7 +40,7 @@ class Protection:
     unconverted_buckets: set[str] = field(default_factory=set)
     """Buckets that store single copies, although their profile has redundancy."""
     tolerances: set[tuple[int, int]] = field(default_factory=set)
-    """The distinct (device, node) failure counts that the blocks tolerate."""
+    """The distinct failure tolerances among the blocks, as pairs of (device failures, node failures)."""
     is_recounting: bool = False
     """True if the cluster has changed since some shard was counted."""
 
@@ -76,14 +78,14 @@ class WalkCounts:
     exposed: dict[BlockId, int] = field(default_factory=dict)
     """When each degraded block came within one failure of being unreadable, in Unix milliseconds."""
     survives: dict[str, Counter[int]] = field(default_factory=dict)
-    """For each bucket, the block counts by the number of further device failures that the blocks tolerate.
+    """A histogram for each bucket: how many blocks tolerate each number of further device failures.
 
     The counts cover one shard, and at most BUCKETS_MAX buckets.
     """
     degraded_buckets: set[str] = field(default_factory=set)
     """The buckets in which the walk found degraded blocks, up to BUCKETS_MAX of them."""
     tolerances: set[tuple[int, int]] = field(default_factory=set)
-    """The distinct numbers of device and node failures that the blocks of one shard tolerate."""
+    """The distinct failure tolerances among one shard's blocks, as pairs of (device failures, node failures)."""
 
     def mark_degraded(self, bucket: str) -> None:
         """Records that the bucket has a degraded block."""

@@ -23,7 +23,7 @@ from dwd.meta.core.shard.rows import ShardCounts
 PAGE = 1_000
 NOWHERE = 0xFF
 SAMPLE_ROWS = 100_000
-"""About this many rows are read for an estimate, over all shards."""
+"""The approximate number of rows to sample for an estimate, over all shards."""
 STRIDE_MAX = 1_021
 """The maximum step between sampled partitions. A larger step would sample too few partitions."""
 REPAIR_SAMPLE_ROWS = 5_000

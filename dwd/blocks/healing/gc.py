@@ -38,13 +38,13 @@ from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 WAITING_MAX = 100_000
-"""The maximum number of remembered blocks whose deletion waits only for unavailable devices.
+"""The maximum number of partly deleted blocks for which the worker remembers the devices that have yet to answer.
 
 For any further block, the deletion is sent to all its devices again, which is harmless.
 """
 IDLE_SECONDS_MAX = 60.0
 DELAY_MARGIN_SECONDS = 2.0
-"""Allows for clock skew between leaders."""
+"""The time added to the deletion delay to allow for clock skew between leaders."""
 LATE_PUT_SECONDS = 5.0
 """The delay before a leftover fragment is deleted a second time.
 
@@ -61,7 +61,7 @@ _log = structlog.get_logger("dwd.blocks")
 @frozen
 class GcOptions:
     delay_seconds: float = 10.0
-    """An unreferenced block is kept this long, so that reads already in progress have time to pin it."""
+    """How long an unreferenced block is kept, so that reads already in progress have time to pin it."""
     page: int = 256
     blocks_per_second: int = 2_000
     idle_seconds: float = 5.0
@@ -88,7 +88,7 @@ class GcWorker:
         tasks: Tasks | None = None,
         pins: PinGuard | None = None,
     ) -> None:
-        """Without a tier store, garbage in remote tiers is not deleted."""
+        """Creates the worker. Garbage in remote tiers is deleted only if `depots`, the tier store, is given."""
         self._catalogue, self._topology, self._fragments, self._clock = catalogue, topology, fragments, clock
         self._tiers, self._pins = depots, pins
         self._options = options or GcOptions()
@@ -109,11 +109,12 @@ class GcWorker:
 
     @property
     def idle_seconds(self) -> float:
-        """The idle delay, which backs off while all remaining work waits for devices."""
+        """The pause between idle rounds. It grows while all remaining deletions wait for unavailable devices."""
         return self._idle_seconds
 
     @property
     def quiet_seconds(self) -> float:
+        """How long this worker may sleep while the cluster is idle."""
         return self._idle_groups.seconds_left(
             self._catalogue.groups(), self._catalogue.position, self._clock.monotonic()
         )
@@ -198,7 +199,10 @@ class GcWorker:
         return any(now < self._failing_until.get(device, now) for device in devices or ())
 
     def _is_past_deletion_delay(self, group: GroupId, now: float) -> bool:
-        """Returns whether the group's last change is so old that all blocks it released are past the deletion delay."""
+        """Returns whether the group has been unchanged for longer than the deletion delay.
+
+        All of its unreferenced blocks are then old enough to delete.
+        """
         return now - self._seen[group][1] > self._options.delay_seconds + DELAY_MARGIN_SECONDS
 
     async def _delete_fragments(self, rows: Sequence[StoredBlock]) -> tuple[tuple[BlockId, ...], bool]:
@@ -273,6 +277,7 @@ class LeftoverWorker:
 
     @property
     def quiet_seconds(self) -> float:
+        """How long this worker may sleep while the cluster is idle."""
         return 0.0 if self._again else UNTIL_CHANGE
 
     async def work(self) -> Progress:

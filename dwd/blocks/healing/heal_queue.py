@@ -19,11 +19,14 @@ from dwd.meta.core.shard.rows import OwnedBlock
 
 QUEUE_MAX = 8_192
 BATCH_BYTES = 64 * MIB
-"""A batch is full once its blocks total this many bytes."""
+"""The total size of blocks at which a repair batch is full."""
 PARKED_MAX = 10_000
 PARKED_SECONDS = 5.0
 PARKED_SECONDS_MAX = 600.0
-"""The retry delay doubles after each failure up to this limit, so that unrepairable blocks are rarely read."""
+"""The longest delay before a failed repair is retried.
+
+The delay doubles after each failure, so that unrepairable blocks are rarely read.
+"""
 
 
 @frozen
@@ -78,7 +81,7 @@ class HealQueue:
         A repair that ran during such a request sees the count change, so its block is retried too.
         """
         self.moves_held = False
-        """While this is set, `take` returns no block that is merely to be moved."""
+        """Whether rebalancing is paused. If so, `take` skips the blocks that only need to be moved."""
         self.on_offer = on_offer
         self._next_offer: asyncio.Future[None] | None = None
 

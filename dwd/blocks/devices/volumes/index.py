@@ -211,7 +211,7 @@ class FragmentIndex:
                     self._cache_place(key, place)
 
     def drop_truncated(self, segment: int, beyond: int) -> int:
-        """Removes the fragments of a truncated volume that extend past `beyond`, and returns their number."""
+        """Removes the fragments that a volume lost by being truncated to `beyond` bytes. Returns their number."""
         truncated: list[tuple[FragmentKey, Place]] = []
         offset = 0
         while page := self.list_in_volume(segment, offset, FLUSH_ROWS_MAX):

@@ -57,10 +57,10 @@ class ClusterState:
     leaving: frozenset[DeviceId]
     """Devices that are up but not writable. Their fragments are moved away."""
     spared: frozenset[DeviceId] = frozenset()
-    """Devices that are not counted as dead only because their nodes are in maintenance."""
+    """The devices that would count as dead if their nodes were not in maintenance."""
 
     def without_maintenance_exemption(self) -> ClusterState:
-        """Returns a state in which maintenance does not keep a down device from counting as dead.
+        """Returns a copy in which devices that have been down too long count as dead, even during maintenance.
 
         This state applies to blocks that one more loss would make unreadable.
         """
@@ -130,7 +130,10 @@ def is_dead(view: DeviceView, now_ms: int, dead_after_ms: int) -> bool:
 
 
 def choose_rebuild_target(row: StoredBlock, targets: Sequence[DeviceId]) -> DeviceId:
-    """Chooses the target whose node rebuilds all of the block's fragments, so the block is decoded only once."""
+    """Chooses which target device's node performs the rebuild.
+
+    One node rebuilds all of the block's fragments, so the block is decoded only once.
+    """
     return targets[row.block[-1] % len(targets)]
 
 
