@@ -1,7 +1,7 @@
-"""Tracks the schemes that each bucket uses in the shards this node leads. It reads counters, never block rows.
+"""Tracks which redundancy schemes each bucket uses, in the shards that this node leads.
 
-The counters ignore storage classes, so they only identify candidates for conversion. The walker's row scan then exempts
-the candidates whose storage class needs no stronger scheme.
+It reads the shards' counters, never block rows. The counters ignore storage classes, so they only identify candidates
+for conversion. The walker's row scan then exempts the candidates whose storage class needs no stronger scheme.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ A shard with many buckets is therefore read less often.
 """
 
 Candidate = tuple[str, str, str]
-"""A bucket, a scheme that it stores, and the stronger scheme that `auto` chooses."""
+"""A possible conversion, as (bucket, current scheme, the stronger scheme that the `auto` profile chooses)."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -40,7 +40,7 @@ class ShardInventory:
     schemes: Counter[Profile] = field(default_factory=Counter)
     candidates: Counter[Candidate] = field(default_factory=Counter)
     underprotected: Counter[Candidate] = field(default_factory=Counter)
-    """The block counts of the conversion candidates that no full scan has ruled out."""
+    """The number of blocks for each possible conversion, except conversions that a full scan found unnecessary."""
     unconverted_buckets: set[str] = field(default_factory=set)
     """Buckets that store single copies, although their profile has redundancy."""
 

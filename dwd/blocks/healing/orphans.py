@@ -67,7 +67,7 @@ class BlockOwner(Protocol):
         ...
 
     async def read_times(self, owners: Sequence[Owner], *, deadline: float) -> list[int]:
-        """Returns the time of the shards that own these keys. See `dwd.meta.shard_time.read_shard_times`."""
+        """Returns the current time according to each key's shard. See `dwd.meta.shard_time.read_shard_times`."""
         ...
 
 
@@ -96,7 +96,10 @@ class SweptDevices(Protocol):
 @frozen
 class OrphanOptions:
     grace_seconds: float = ORPHAN_GRACE_SECONDS
-    """Younger blocks are ignored. A fragment is removed once two checks this far apart find it unreferenced."""
+    """The time between the two checks that must both find a fragment unreferenced before it is removed.
+
+    Blocks younger than this are not checked at all.
+    """
     page: int = 256
     idle_seconds: float = 30.0
     fragments_per_day: int = 500_000
@@ -137,7 +140,11 @@ class OrphanWorker:
         passes: Passes | None = None,
         tasks: Tasks | None = None,
     ) -> None:
-        """Without `fragments`, a device that is up is trusted to hold what the rows say."""
+        """Creates the worker.
+
+        `fragments` is used to ask devices what they hold. Without it, a device that is up is trusted to hold the
+        fragments that the rows list.
+        """
         self.noted = 0
         """The approximate number of suspected copies that await their second check."""
         self._local, self._owner, self._topology, self._clock = local, owner, topology, clock

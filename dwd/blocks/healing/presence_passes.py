@@ -33,7 +33,10 @@ class PresencePasses:
         self._rest_until = {group: until for group, until in self._rest_until.items() if group in groups}
 
     async def resume(self, walk: Walk) -> Walk | None:
-        """Sets the walk's cursor and devices from the pass that is due. Returns None if no pass is due."""
+        """Prepares `walk` to start or continue the shard's pass, by setting its cursor and the devices to check.
+
+        Returns None if no pass is due.
+        """
         group, last = walk.group, await self._passes.read(_pass_name(walk))
         if group not in self._rest_until:
             self._rest_until[group] = 0.0

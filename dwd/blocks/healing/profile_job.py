@@ -150,8 +150,10 @@ class ProfileKind:
             await self._reencode_all(job)
 
     async def verify(self, job: RunningJob) -> None:
-        """Walks the bucket once more to check that no block has another profile. Blocks that arrived meanwhile are
-        re-encoded, and the walk starts over.
+        """Scans the bucket once more to check that every block has the new profile.
+
+        Blocks that arrived meanwhile are re-encoded, and Unavailable is raised so that the scan starts over. Raises
+        Corrupt if blocks were unreadable.
         """
         if STORE not in job.plan.steps:
             return
@@ -165,7 +167,10 @@ class ProfileKind:
             raise _unreadable_error(walk)
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Does nothing: the new policy stays, all blocks remain readable, and the job can be started again."""
+        """Called when the job is cancelled. Nothing needs to be undone.
+
+        The new policy stays, all blocks remain readable, and the job can be started again.
+        """
 
     async def _set_policy(self, job: RunningJob) -> None:
         row = await self._read_active_bucket(job.arguments["bucket"])

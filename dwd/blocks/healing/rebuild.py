@@ -42,11 +42,14 @@ from dwd.runtime.concurrency import run_all
 from dwd.runtime.files import Buffer
 
 BEGIN_SECONDS = 2.0
-"""Blocks not started within this time are returned to the leader, so that throttling does not time out an order."""
+"""How long the blocks of a rebuild request may wait to start.
+
+Blocks not started by then are returned to the leader, so that throttling does not time out the request.
+"""
 WRITE_SHARE = 0.8
-"""Reading and writing get this share of an order's time. The rest is kept for reading back."""
+"""The share of a request's time for reading and writing. The rest is for reading the new fragments back."""
 CHARGE_BYTES_MIN = BLOCK_BYTES // 16
-"""The minimum charged to the byte budget per block, which limits how many small blocks run at once."""
+"""The minimum size that a block counts as in the byte budget. This limits how many small blocks run at once."""
 
 _FragmentData: TypeAlias = tuple[Buffer, Sequence[int]]
 """The bytes of a fragment and the checksums of its pages."""
@@ -54,7 +57,7 @@ _FragmentData: TypeAlias = tuple[Buffer, Sequence[int]]
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class _Run:
-    """The state shared by the blocks of one order."""
+    """The state shared by the blocks of one rebuild request."""
 
     layout: Layout
     purpose: Purpose
@@ -64,7 +67,7 @@ class _Run:
 
 
 class Rebuilder:
-    """Executes rebuild orders, up to `at_once` full-size blocks at a time, or more if they are smaller."""
+    """Executes rebuild requests, up to `at_once` full-size blocks at a time, or more if they are smaller."""
 
     def __init__(
         self,
@@ -118,7 +121,7 @@ class Rebuilder:
         return RebuildReport(blocks=tuple(report for _, report in begun))
 
     def _validate_order(self, order: RebuildOrder) -> Layout:
-        """Validates the order and returns its layout."""
+        """Validates the rebuild request and returns the layout that it was planned with."""
         if len(order.blocks) > ORDER_BLOCKS_MAX or not all(map(_is_well_formed, order.blocks)):
             raise InvalidArgument(
                 "blocks.order_malformed", "a rebuild request has too many blocks or invalid fragments"

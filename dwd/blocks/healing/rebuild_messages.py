@@ -57,7 +57,10 @@ class RebuiltBlock:
 
 @frozen
 class RebuildReport:
-    """The results for the first blocks of the request, in order. The other blocks were not started."""
+    """The response to a rebuild request, with one result per started block, in request order.
+
+    Blocks at the end of the request have no result if they were not started.
+    """
 
     blocks: tuple[RebuiltBlock, ...]
 
@@ -71,7 +74,7 @@ class NodeRebuilder(Protocol):
 
 
 class Rebuilds(Protocol):
-    """Reaches the `Rebuilder` of other nodes."""
+    """Sends rebuild requests to other nodes."""
 
     async def rebuild(self, node: NodeId, order: RebuildOrder, *, deadline: float) -> RebuildReport:
         """Sends the request to a node. Raises Unavailable or DeadlineExceeded if the node does not respond.

@@ -30,7 +30,10 @@ class FragmentState(Enum):
 
 @frozen
 class BlockState:
-    """`fragments[i]` holds the device and state of fragment i. The device is None if the row marks it missing."""
+    """The actual state of a block's fragments, as their devices report it.
+
+    `fragments[i]` holds the device and state of fragment i. The device is None if the row marks it missing.
+    """
 
     stored: StoredBlock
     fragments: tuple[tuple[DeviceId | None, FragmentState], ...]

@@ -34,7 +34,7 @@ from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
 
 Commit = Callable[[StoredBlock, StoredBlock], Awaitable[None]]
-"""Replaces the first block with the second in metadata, like `BlockCatalogue.replace_block`."""
+"""A callback that takes (old, new) blocks and swaps them in metadata, like `BlockCatalogue.replace_block`."""
 
 _REENCODED = metrics.counter(
     "dwd.blocks.reencoded",
