@@ -31,7 +31,7 @@ from dwd.runtime.concurrency import run_all
 
 AT_ONCE = 4
 BEGIN_SHARE = 0.1
-"""A conversion may start only in this first share of a batch's time. Blocks not started by then are requeued."""
+"""The initial share of a batch's time in which conversions may start. Blocks not started by then are requeued."""
 FINISH_SHARE = 0.75
 """The share of a batch's time within which conversions must finish. The rest is left for other repairs."""
 DRAWS_MAX = 256

@@ -56,14 +56,17 @@ from dwd.runtime.concurrency import run_all
 DEAD_AFTER_MS = 600_000
 DELETE_SECONDS = 10.0
 ORDER_SHARE = 0.5
-"""A rebuild request gets this share of the remaining time. The rest is for trying another node and updating rows."""
+"""The share of the remaining time for one rebuild request. The rest is for trying another node and updating rows."""
 
 _log = structlog.get_logger("dwd.blocks")
 
 
 @frozen
 class _Plan:
-    """`final[i]` is the planned device of fragment i, or None. `make` lists the fragments that must be written."""
+    """Where a repair will place a block's fragments.
+
+    `final[i]` is the planned device of fragment i, or None. `make` lists the fragments that must be written.
+    """
 
     final: tuple[DeviceId | None, ...]
     make: tuple[int, ...]
@@ -161,7 +164,7 @@ class Repairer:
     async def _restore_redundancy(
         self, group: GroupId, blocks: Sequence[OwnedBlock], *, deadline: float, urgent: bool
     ) -> list[RepairResult]:
-        """Rebuilds or moves fragments until each block has its row's profile in full, placed by the newest layout."""
+        """Rebuilds or moves fragments until each block has all of them, on the devices of the newest layout."""
         layout, now_ms = self._topology.layout(), self._clock.unix_ms()
         state = cluster_state_of(layout.epoch, self._topology.devices(), now_ms, self._dead_after_ms)
         state = state.without_maintenance_exemption() if urgent else state

@@ -95,7 +95,10 @@ class Entry:
 
 @frozen
 class RepairFilter:
-    """Selects entries. Empty fields match all. `block` is a hex id prefix, and `after_ms` bounds the end time."""
+    """A filter for repair log entries, in which empty fields match everything.
+
+    `block` is a prefix of a hex block id. `after_ms` and `before_ms` bound the time at which the repair ended.
+    """
 
     state: str = ""
     cause: str = ""

@@ -34,7 +34,10 @@ from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 BATCH_SECONDS = BLOCK_COPY_SECONDS_MAX
 BATCHES_MAX = 24
-"""With this many batches running, only idle devices get a new batch, so concurrency grows with the device count."""
+"""A soft limit on running batches.
+
+At the limit, only devices without a batch get a new one, so concurrency still grows with the device count.
+"""
 TARGETS_MAX = 256
 TARGET_BATCHES_MAX = 3
 """The maximum number of concurrent batches per target device.
@@ -113,7 +116,7 @@ class RepairWorker:
         self.healed = Healed()
 
     async def work(self) -> Progress:
-        """Keeps every target busy until no work is left or TURN_SECONDS have passed."""
+        """Keeps starting repair batches for every target device, until no work is left or TURN_SECONDS have passed."""
         until = self._clock.monotonic() + TURN_SECONDS
         while (seconds_left := until - self._clock.monotonic()) > 0:
             self._hand_out()
@@ -130,8 +133,9 @@ class RepairWorker:
         await self._tasks.close()
 
     def _hand_out(self) -> None:
-        """Starts batches up to the limits. Urgent batches are counted separately, so they never wait for throttled
-        work.
+        """Starts as many repair batches as the limits allow.
+
+        Urgent batches are counted separately, so they never wait for throttled work.
         """
         while True:
             urgent = self._queue.has_exposed_blocks()

@@ -37,7 +37,10 @@ PAGE_SECONDS = 10.0
 REST_SHARE = 10.0
 """The pause after a pass, as a multiple of the time that it took."""
 NO_SPACE_DEFERRED_MAX = 1_000
-"""While this many repairs are deferred for lack of space, blocks that need only a conversion are not queued."""
+"""The limit on repairs that are deferred for lack of space.
+
+At the limit, the scan stops queuing blocks that need only a conversion.
+"""
 LAST_PLACEMENT = 0xFFFF
 UNREADABLE = -1
 """The loss tolerance reported for an unreadable block."""
@@ -71,7 +74,7 @@ class Walk:
     is_out_of_space: bool = False
     met_down_device: bool = False
     met_unmarked_work: bool = False
-    """True if a block needs work that only a full pass finds."""
+    """Whether the scan found work in a row that is not marked for repair. Only a scan of all rows finds such work."""
 
     def has_passed(self, block: BlockId) -> bool:
         return bool(self.after) and (placement_of(block), block) <= (placement_of(self.after), self.after)

@@ -31,7 +31,7 @@ from dwd.runtime.concurrency import fan_out
 STEP_SECONDS = 30.0
 BLOCKS_AT_ONCE = 4
 SEARCHED_MAX = 100_000
-"""The maximum number of blocks remembered as searched without success. Other blocks are searched at every scan."""
+"""The maximum number of failed searches to remember. A block that is not remembered is searched for at every scan."""
 
 _log = structlog.get_logger("dwd.blocks")
 

@@ -42,7 +42,10 @@ SAMPLES_A_PASS = 1_000
 PLACEMENTS = 1 << 16
 BLOCK_SECONDS = 60.0
 SAMPLE_FACTOR = 2
-"""Verification holds two sets of fragments in memory: the fetched ones and the re-encoded ones."""
+"""The memory needed to verify a block, as a multiple of the usual estimate for that block.
+
+Verification holds two sets of fragments: the fetched ones and the re-encoded ones.
+"""
 
 _SAMPLED = metrics.counter(
     "dwd.blocks.sampled",
@@ -61,7 +64,7 @@ class _Sample:
 
 
 class SampleWorker:
-    """Samples the shards that this node leads. `period_days` returns the current cluster setting."""
+    """Verifies random blocks of the shards that this node leads. `period_days` returns the current scrub period."""
 
     name = "blocks.sample"
     idle_seconds = 5.0
@@ -78,7 +81,7 @@ class SampleWorker:
         rng: Rng,
         memory: ByteBudget,
     ) -> None:
-        """`memory` is the node's budget for background work."""
+        """Creates the worker. `memory` is the node's memory budget for background work."""
         self._catalogue, self._topology, self._fragments = catalogue, topology, fragments
         self._reports, self._period_days, self._clock, self._rng = reports, period_days, clock, rng
         self._memory = memory
@@ -86,6 +89,7 @@ class SampleWorker:
 
     @property
     def quiet_seconds(self) -> float:
+        """How long this worker may sleep while the cluster is idle: until the next sample is due."""
         return min(self._next_at.values(), default=math.inf) - self._clock.monotonic()
 
     async def work(self) -> Progress:
@@ -168,7 +172,7 @@ class SampleWorker:
 
 
 def find_mismatched_fragments(scheme: Profile, sound: dict[int, Buffer], length: int, crc: int) -> list[int] | None:
-    """Returns the individually intact fragments that do not belong to the block with checksum `crc`.
+    """Returns the indexes of the fragments that pass their own checksums but do not match the block's checksum `crc`.
 
     Returns None if that cannot be determined. It never guesses, because a reported fragment is discarded.
     """

@@ -62,6 +62,7 @@ class VerifyProgress:
         return json.dumps(counts, separators=(",", ":"))
 
     def count(self, state: BlockState) -> VerifyProgress:
+        """Returns a copy with one more block added to the counts."""
         kinds = [kind for _, kind in state.fragments]
         has_unreachable = FragmentState.AWAY in kinds
         return replace(
@@ -77,7 +78,7 @@ class VerifyProgress:
 
 
 class VerifyKind:
-    """Implements `JobKind` with a single step."""
+    """The `cluster.verify` job, which checks every block's fragments in a single step. Implements `JobKind`."""
 
     name = "cluster.verify"
 
@@ -146,4 +147,4 @@ class VerifyKind:
         """Does nothing, because the job is itself a verification."""
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Does nothing, because the job has nothing to undo."""
+        """Called when the job is cancelled. There is nothing to undo."""

@@ -18,7 +18,7 @@ SERVICE = "dwd.blocks.v1.Rebuilds"
 REBUILD = f"/{SERVICE}/Rebuild"
 ORDER_SECONDS_MAX = 120.0
 WORK_SHARE = 0.9
-"""The rebuild gets this share of the caller's timeout, so the caller still gets a report if a device hangs."""
+"""The share of the caller's timeout that a rebuild may use. The rest leaves time to reply if a device hangs."""
 
 
 class GrpcRebuilds:
