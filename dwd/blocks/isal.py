@@ -33,19 +33,22 @@ _HEADER_BYTES = 80
 
 
 class FragmentMath(Protocol):
-    """Linear algebra over fragments, all of the same length, given by index."""
+    """The erasure coding operations. Fragments are identified by index, and must all have the same length."""
 
     def parity(self, data: int, parity: int, fragments: Sequence[Buffer]) -> list[Buffer]:
-        """Computes the `parity` parity fragments from the `data` data fragments, which must be in order."""
+        """Computes the parity fragments from the data fragments, which must be in order.
+
+        `data` and `parity` are the numbers of fragments of each kind.
+        """
         ...
 
     def rebuild(self, data: int, parity: int, have: Mapping[int, Buffer], want: Sequence[int]) -> list[Buffer]:
-        """Reconstructs the fragments in `want` from at least `data` others."""
+        """Reconstructs the fragments whose indexes are in `want`. `have` must hold at least `data` fragments."""
         ...
 
 
 class IsalMath:
-    """ISA-L through ctypes."""
+    """Implements `FragmentMath` by calling ISA-L through ctypes."""
 
     def __init__(self, library: ctypes.CDLL) -> None:
         self._lib = library

@@ -29,18 +29,18 @@ SAMPLES = 64
 SAMPLES_MIN = SAMPLES // 8
 """The minimum number of samples for computing a percentile."""
 LOOK_EVERY = 8
-"""The percentile is recomputed after this many new samples."""
+"""The number of new samples after which the percentile is recomputed."""
 SMOOTHING = 0.3
-"""Weight of a new sample."""
+"""The weight of a new sample in the moving average of read latency."""
 WRITE_SLOW_FACTOR = 4.0
 WRITE_SLOW_SECONDS_MIN = 0.25
 WRITE_SLOW_SECONDS_MAX = 2.0
 READ_HEDGE_SECONDS_MIN = 0.02
 READ_HEDGE_SECONDS_MAX = 1.0
 READ_HEDGE_OTHERS = 2.0
-"""The hedge delay is also capped at this multiple of the median p95 of all devices."""
+"""A cap on the hedge delay, as a multiple of the median of all devices' p95 read latencies."""
 SLUGGISH_FACTOR = 4.0
-"""A device is slow if its latency exceeds this multiple of the median over all devices."""
+"""The latency above which a device counts as slow, as a multiple of the median over all devices."""
 SLUGGISH_SECONDS_MIN = 0.015
 PROBE_SECONDS = 1.0
 TYPICAL_SECONDS = 0.25
@@ -116,7 +116,7 @@ class Latencies:
         self._clock = clock
         self._records: dict[DeviceId, _Record] = {}
         self._medians: tuple[float, float] = (0.0, 0.0)
-        """The medians of the devices' smoothed latency and p95."""
+        """The medians over all devices of the smoothed read latency and of the p95 read latency."""
         self._medians_at = float("-inf")
 
     def record_start(self, device: DeviceId) -> float:
@@ -155,7 +155,7 @@ class Latencies:
         record.breaker.record_abandoned(self._clock.monotonic())
 
     def record_hedge_loss(self, device: DeviceId, began: float) -> None:
-        """Ends a read that lost to its hedge. The elapsed time is a lower bound on its latency."""
+        """Ends a read that was overtaken by its hedged request. The elapsed time is a lower bound on its latency."""
         record, now = self._get_record(device), self._clock.monotonic()
         record.inflight -= 1
         record.breaker.record_abandoned(now)
@@ -270,7 +270,10 @@ class Latencies:
 
 
 class UnhedgedLatencies(Latencies):
-    """Treats no device as slow. The reads of repair are never hedged, because a device delays them on purpose."""
+    """Latency tracking for repair reads, which never hedges and treats no device as slow.
+
+    Devices delay repair reads on purpose, so a slow response does not indicate a fault.
+    """
 
     def read_hedge_seconds(self, device: DeviceId) -> float:  # noqa: ARG002
         return math.inf

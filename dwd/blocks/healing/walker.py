@@ -39,11 +39,11 @@ from dwd.runtime.worker import Progress
 
 PAGE = 512
 SMALL_SHARD_ROWS = 2 * PAGE
-"""A shard with at most this many rows is scanned in two steps, so the scan's progress is not saved."""
+"""The most rows that a small shard has. Its scan takes at most two pages, so the progress is not saved."""
 REFRESH_SECONDS = 60.0
-"""The longest pause before a recount, once the work found by the last count is done."""
+"""The longest pause before a shard's blocks are counted again, once the repairs from the last count are done."""
 QUEUE_LOW = QUEUE_MAX // 4
-"""A refill pauses while the queue holds this many blocks that are at least as urgent as the blocks to add."""
+"""The queue length at which a refill scan pauses. Only repairs at least as urgent as those being added count."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -197,6 +197,7 @@ class Walker:
 
     @property
     def quiet_seconds(self) -> float:
+        """How long this worker may sleep while the cluster is idle. It is 0 if any count is out of date."""
         for shard in self._shards.values():
             is_counted = shard.counted is not None and shard.counted.position == self._catalogue.position(shard.group)
             if not is_counted or (self._inventory is not None and not self._inventory.is_current(shard.group)):

@@ -54,7 +54,7 @@ class _Page:
 
 
 class BlockList:
-    """All pages of the result of `query`. Concurrent reads of one object share the list."""
+    """An in-memory copy of the block list that `query` returns. Concurrent reads of one object share it."""
 
     def __init__(self, meta: MetaClient, clock: Clock, query: GetBlocks) -> None:
         self._meta, self._clock, self._query = meta, clock, query

@@ -15,14 +15,14 @@ from dwd.blocks.pins.messages import PinAnswer, PinQuery, merge_answers
 from dwd.runtime.concurrency import map_concurrent
 
 SILENCE_SECONDS = 300.0
-"""A node that fails to answer for this long is assumed to have no pins, because reads stop retrying by then.
+"""How long a node must fail to answer before it is assumed to have no pins. Its reads stop retrying by then.
 
-Until then it may have pinned anything, so a dead node delays collection, drains and resharding by this much.
+Until then it may have pinned anything, so a dead node delays garbage collection, drains and resharding by this much.
 """
 RETRY_SECONDS = 30.0
 """The longest pause before a failing node is asked again. Each attempt may take until its timeout."""
 FORGET_SECONDS = 180.0
-"""Failures further apart than this belong to separate outages."""
+"""The gap between two failures of a node beyond which the second one starts a new outage."""
 
 _log = structlog.get_logger("dwd.blocks")
 

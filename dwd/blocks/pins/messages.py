@@ -16,7 +16,7 @@ class PinQuery:
     blocks: tuple[BlockId, ...] = ()
     """The blocks to check for pins."""
     disposed_buckets: tuple[str, ...] = ()
-    """Before the query is answered, running reads of these buckets release their pins on `blocks`."""
+    """The buckets being permanently deleted. Their running reads unpin `blocks` before the query is answered."""
     draining_shards: tuple[GroupId, ...] = ()
     """The shards that are about to remove deleted objects' block lists. Running reads must load their lists now."""
     checks_space: bool = False
@@ -26,7 +26,7 @@ class PinQuery:
 class PinAnswer:
     pinned: tuple[BlockId, ...] = ()
     is_loading: bool = False
-    """A read still needs a block list from one of the draining shards."""
+    """Whether a read is still loading its block list from one of the query's `draining_shards`."""
     full_devices: tuple[DeviceId, ...] = ()
     """The devices that are nearly full, if the query checks space."""
 

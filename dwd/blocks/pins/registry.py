@@ -29,7 +29,7 @@ from dwd.runtime.tasks import Tasks
 LIST_BYTES_MAX = 256 * MIB
 """The memory limit for a process's block lists. At the limit, a read that needs a new list is refused upfront."""
 SHARE_SECONDS = 600.0
-"""A new read does not share a block list older than this, because the blocks may have been re-encoded since."""
+"""The maximum age of a block list that a new read may share. Older lists may name blocks since re-encoded."""
 LOAD_WAIT_SECONDS = 1.0
 
 _log = structlog.get_logger("dwd.blocks")
@@ -77,7 +77,10 @@ class Pin:
 
 
 class PinRegistry:
-    """Tracks running reads in `active`. A daemon's registry also reports the pins of its gateway `workers`."""
+    """Tracks the pins of this process's running reads.
+
+    The daemon's registry also reports the pins of its gateway workers, which it queries through `workers`.
+    """
 
     def __init__(self) -> None:
         self.active: set[Pin] = set()

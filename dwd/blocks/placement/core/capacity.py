@@ -25,7 +25,7 @@ def compute_usable_bytes(devices: Collection[Located], space: Mapping[DeviceId, 
         zones.setdefault(device.zone, {}).setdefault(device.node, []).append(space.get(device.device, 0))
 
     def exceeds_capacity(fragment_bytes: int) -> bool:
-        """Returns whether the devices are too small for this many bytes in each fragment position."""
+        """Returns whether the devices are too small to store `fragment_bytes` for each of the profile's fragments."""
         placed = 0
         for nodes in zones.values():
             on_nodes = (sum(min(size, fragment_bytes) for size in sizes) for sizes in nodes.values())

@@ -181,7 +181,7 @@ def describe_shortfall(profile: Profile, domains: Domains) -> str:
 
 @lru_cache(maxsize=512)
 def list_equivalent_profiles(profile: Profile) -> tuple[Profile, ...]:
-    """Returns the narrower, costlier profiles that tolerate as many losses, in order of preference."""
+    """Returns the profiles that tolerate as many losses with fewer fragments, best first. They use more space."""
     if profile.kind is not Kind.REED_SOLOMON:
         return ()
     names = [f"rs-{k}-{profile.parity}" for k in range(profile.data - 1, 1, -1)]
