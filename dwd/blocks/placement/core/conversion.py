@@ -15,7 +15,10 @@ from dwd.blocks.placement.core.domains import Domains, compute_tolerance
 from dwd.blocks.placement.core.profiles import Kind, Profile
 
 OVERHEAD_RATIO_MAX = 1.25
-"""Blocks are rewritten to save space only if they use more than this multiple of what `auto` needs."""
+"""The threshold for rewriting a block only to save space.
+
+The block must use more than this multiple of the space that it would use under the `auto` profile.
+"""
 
 
 def is_auto(policy: Policy) -> bool:
@@ -51,7 +54,7 @@ def choose_required_profile(stored: Profile, policy: Policy, domains: Domains, t
 def choose_cheaper_profile(stored: Profile, policy: Policy, domains: Domains, tier: Tier) -> Profile | None:
     """Returns the profile that `auto` chooses, if that profile is as safe as `stored` and saves enough space.
 
-    Without this, blocks that were narrowed while a disk was being replaced would stay expensive for ever.
+    Without this, blocks converted to fewer fragments during a disk replacement would use extra space forever.
     """
     if not is_auto(policy) or stored.kind is Kind.DEPOT:
         return None

@@ -1,10 +1,12 @@
-"""Builds a layout's tree of failure domains. For each domain, it computes how many entries of one partition's device
-list the domain may hold, and the domain's share of all slots.
+"""Builds a layout's tree of failure domains, and computes each domain's limit and share.
+
+Each partition has a list of devices, and a slot is one entry of such a list. A domain's limit is how many entries of
+one list it may hold. Its share is how many of all slots it should hold.
 
     root > zone > rack > node > device
 
 Two numbers control placement (a rank is a position in a device list):
-* `levels[n]` of a domain: the minimum load of its fullest child for n entries of one list. No child ever holds more, so
+* `levels[n]` of a domain: what its fullest child gets if n list entries are spread evenly. No child holds more, so
   every prefix of every list is spread as well as the cluster's shape allows;
 * `targets[rank]` of a device: the slots (over all partitions, ranks 0..rank) that are its share by weight, bounded by
   what the levels let its domains hold. They are exact for the prefixes that profiles in use read and write; between
@@ -42,7 +44,7 @@ class Domains:
         self.all: list[Domain] = [Domain()]
         self.paths: list[tuple[int, int, int, int]] = []
         self.members: list[list[int]] = []
-        """Devices of each node."""
+        """The indexes of each node's devices, by node number."""
         self.node_of: list[int] = []
         self.node_paths: list[tuple[int, int, int]] = []
         self._build(table)
@@ -51,7 +53,9 @@ class Domains:
             domain.levels = [_compute_level(capacities, n) for n in range(min(width, domain.capacity) + 2)]
 
     def compute_targets(self, partitions: int, width: int, held_for: Iterable[int]) -> list[list[float]]:
-        """Returns `targets[rank][device]`, the slots that a device should hold in ranks up to `rank`.
+        """Returns how many slots each device should hold, as `targets[rank][device]`.
+
+        Each value covers list positions 0 to `rank` of all partitions.
 
         `held_for` lists the fragment counts for which the layout must be balanced.
         """
@@ -71,7 +75,9 @@ class Domains:
         return rows
 
     def _compute_shares(self, partitions: int, held: int, desired: Sequence[float] | None) -> list[float]:
-        """Returns each device's slots for list prefixes of length `held`, within the limits of `levels`.
+        """Returns how many slots each device should get in the first `held` positions of all device lists.
+
+        No domain gets more than the limits in `levels` allow.
 
         Slots are divided in proportion to `desired` if it is given, and otherwise by weight.
         """
@@ -124,7 +130,7 @@ class Domains:
 
 
 def _compute_level(capacities: Sequence[int], slots: int) -> int:
-    """Returns the smallest possible load of the fullest child when `slots` are spread over these capacities."""
+    """Spreads `slots` as evenly as the children's capacities allow, and returns how many the fullest child gets."""
     level, wanted = 0, min(slots, sum(capacities))
     while sum(min(level, c) for c in capacities) < wanted:
         level += 1
@@ -132,7 +138,7 @@ def _compute_level(capacities: Sequence[int], slots: int) -> int:
 
 
 def _split_by_weight(weights: Sequence[float], caps: Sequence[int], total: float) -> list[float]:
-    """Splits `total` in proportion to `weights`. What exceeds a share's cap goes to the shares below their caps."""
+    """Splits `total` into shares proportional to `weights`. Any excess over a cap is redistributed to the others."""
     shares = [0.0] * len(weights)
     free, rest = set(range(len(weights))), min(total, float(sum(caps)))
     while free:

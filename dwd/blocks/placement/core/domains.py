@@ -20,10 +20,10 @@ DEVICES_MAX = 65_535
 
 @frozen
 class Domains:
-    """The cluster's shape: node n of zone z has `zones[z][n]` devices, at least 1. A cluster without zones counts as a
-    single zone.
+    """The cluster's shape: how many devices each node and rack has, grouped by zone.
 
-    `racks[z][r]` counts the devices of racks likewise. It is empty where every zone is one rack.
+    Node n of zone z has `zones[z][n]` devices, at least 1. A cluster without zones counts as a single zone. Likewise,
+    rack r of zone z has `racks[z][r]` devices. `racks` is empty if every zone is one rack.
     """
 
     zones: tuple[tuple[int, ...], ...]

@@ -1,7 +1,7 @@
-"""Defines the layout, which maps each partition's blocks to devices, and its encoding. Epochs version layouts.
+"""Defines the layout, which assigns blocks to devices, and its encoding. A layout's epoch is its version number.
 
 The first two random bytes of a block's id are its placement bits. A layout cuts their range into equal partitions
-(1,024 at first; halved later as the cluster grows) and names for each an ordered list of devices: fragment i of a
+(1,024 at first; split later as the cluster grows) and names for each an ordered list of devices: fragment i of a
 block lives on device i of its partition's list. Every prefix of a list is spread over failure domains as well as the
 cluster allows, so one list serves profiles of any width, and its remaining devices are the first handoff targets.
 With fewer devices than fragments the list wraps around, so some devices hold several.
@@ -51,7 +51,7 @@ _PLACE = struct.Struct(">Q")
 _DEVICE = struct.Struct(">QIH")
 _DEVICE_1 = struct.Struct(">QQI")
 _BYTE_INDEXES = 256
-"""Up to this many devices, a slot index is encoded in one byte."""
+"""The largest device count for which a slot's device index is encoded in one byte."""
 _CRC = struct.Struct(">I")
 
 
@@ -68,7 +68,10 @@ class LayoutDevice:
 
 @frozen
 class Layout:
-    """`slots[p * width + i]` is the index in `devices` of the device that holds fragment i of partition p."""
+    """The table that assigns each partition's fragments to devices.
+
+    `slots[p * width + i]` is the index in `devices` of the device that holds fragment i of partition p.
+    """
 
     epoch: LayoutEpoch
     partitions: int

@@ -33,16 +33,16 @@ class Load:
     profile: Profile
     data_bytes: int
     auto: Policy | None = None
-    """The policy of the buckets that store these bytes, with the tier filled in. None unless the profile is `auto`."""
+    """The buckets' storage policy if they use the `auto` profile, and otherwise None. Its tier is always set."""
     is_kept: bool = False
-    """True if `auto` converts the blocks only when they do not fit the layout."""
+    """Whether automatic conversion is off. Blocks are then converted only if the layout has too few devices."""
     converted: Profile | None = None
     """The profile to which the change of layout converts the blocks, if any."""
 
 
 @frozen
 class Losses:
-    """How many whole domains of each level may be lost at once."""
+    """How many zones, racks, nodes or devices can fail at once while every block stays readable."""
 
     zones: int
     racks: int
@@ -220,7 +220,7 @@ class Movement:
         return ranks
 
     def _iter_placements(self, fragments: int) -> Iterator[tuple[tuple[DeviceId, ...], tuple[DeviceId, ...]]]:
-        """Yields the old and new fragment locations for each partition of the finer layout."""
+        """Yields each partition's old and new fragment locations, using the larger of the two partition counts."""
         for partition in range(self._partitions):
             yield (
                 _list_devices(self._before, partition, self._partitions, fragments),
@@ -248,7 +248,10 @@ def _list_devices(layout: Layout | None, partition: int, partitions: int, fragme
 
 
 def _count_tolerated(choices: Sequence[set[Hashable]], parity: int, limit: int) -> int:
-    """Returns how many arbitrary domains, up to `limit`, can fail. Fragment i may be in any of `choices[i]`."""
+    """Returns how many domains can fail in the worst case without losing more than `parity` fragments.
+
+    The result is at most `limit`. `choices[i]` holds the domains in which fragment i may be.
+    """
     covers: dict[Hashable, int] = {}
     for fragment, domains in enumerate(choices):
         for domain in domains:
@@ -261,9 +264,10 @@ def _count_tolerated(choices: Sequence[set[Hashable]], parity: int, limit: int) 
 
 
 def _can_cover(sets: Sequence[int], count: int, parity: int, union: int = 0, start: int = 0) -> bool:
-    """Returns whether `union` and some `count` of the bit sets cover more than `parity` fragments.
+    """Returns whether `count` more domain failures could bring the number of lost fragments above `parity`.
 
-    `sets` must be sorted largest first.
+    Each element of `sets` is a bit set of one domain's fragments, and they must be sorted largest first. `union` holds
+    the fragments that are already lost.
     """
     covered = union.bit_count()
     if covered > parity:

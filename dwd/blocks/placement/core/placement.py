@@ -1,6 +1,6 @@
 """Creates a layout from a set of devices, keeping as much of the previous layout as possible.
 
-`planner` fills the lists, `domain_tree` says what each device must and may hold.
+`planner` fills each partition's list of devices. `domain_tree` computes each device's share and limit.
 
 Invariants: deterministic in its arguments; for every prefix of every list, the most loaded domain of each level holds
 as little as its capacity forces; no device twice in a list while another device is unused. For the prefixes `held_for`
@@ -27,9 +27,9 @@ from dwd.blocks.placement.core.planner import NONE, Planner
 from dwd.blocks.placement.core.profiles import FRAGMENTS_MAX
 
 HELD_FOR_DEFAULT = (6,)
-"""A first layout is balanced for six fragments, which is a reasonable approximation for any profile."""
+"""The fragment counts that a first layout is balanced for. Six is a reasonable approximation for any profile."""
 SLOTS_PER_DEVICE = 100
-"""The partition count is doubled while devices average fewer slots than this."""
+"""The desired average number of slots per device. The partition count is doubled until it is reached."""
 SLOTS_FRAGMENTS = 6
 """The number of fragments per block assumed for SLOTS_PER_DEVICE."""
 

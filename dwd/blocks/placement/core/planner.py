@@ -1,6 +1,6 @@
 """Fills a layout's device lists one position (rank) at a time.
 
-Every prefix stays spread over failure domains, balanced and, if possible, unchanged.
+Every prefix of a list stays spread over failure domains, balanced and, if possible, unchanged.
 
 For each rank:
 1. a slot keeps the device it had wherever the failure domains allow it;
@@ -30,18 +30,21 @@ from dwd.blocks.placement.core.layout import LayoutDevice
 NONE = -1
 SLACK = 0.01
 CANDIDATES_MAX = 128
-"""The maximum number of devices examined for an open slot, in search of a device that displaces no later entry."""
+"""The maximum number of devices to consider for an empty slot.
+
+The planner looks for a device that does not force a later entry of the same list to move.
+"""
 VAIN_MAX = 64
-"""A balancing pass stops after this many consecutive devices find no slot to take."""
+"""The number of consecutive devices that may find no slot to take before a balancing pass gives up."""
 CHAIN_CHECKS_MAX = 60_000
 """The maximum number of moves examined in one search for an augmenting path.
 
 This searches a small cluster fully. A large cluster can be balanced by direct moves.
 """
 CHAIN_FAILURES_MAX = 8
-"""Balancing of a rank stops after this many failed searches for an augmenting path."""
+"""The number of failed searches for an augmenting path after which a list position is left unbalanced."""
 HARM_MAX = 3
-"""The cap on the count of displaced entries when candidates are compared."""
+"""The cap on a candidate device's penalty, which is the number of later list entries that it would displace."""
 _ROUNDING = 1e-6
 _STRIDE = 0x9E37
 """The step from one visited partition to the next.
@@ -265,7 +268,7 @@ class Planner:
             yield (start + step * _STRIDE) & mask
 
     def _count_displaced(self, partition: int, rank: int, device: int) -> int:
-        """Counts the later data-bearing entries that would have to move if `device` took this slot."""
+        """Counts the partition's later fragments that would have to move if `device` took this slot."""
         if self._fresh or rank + 1 >= self._data_ranks:
             return 0
         later = self._kept[partition][rank + 1 : self._data_ranks]
@@ -343,9 +346,11 @@ class _Preference:
         return sorted(devices, key=lambda device: self._score(partition, device))
 
     def start(self, device: int, rank: int) -> int:
+        """Returns a pseudorandom starting point for the device's search through the partitions."""
         return self._variates[self._domains.node_of[device]][rank % self._partitions] + device * _STRIDE
 
     def nodes(self, partition: int) -> array[int]:
+        """Returns the node numbers in the partition's order of preference."""
         order = self._orders.get(partition)
         if order is None:
             scores = [

@@ -47,8 +47,9 @@ class Kind(Enum):
 
 @frozen
 class Profile:
-    """A redundancy scheme. The first `data` fragments are slices of the block. Any `data` fragments can rebuild the
-    block.
+    """A redundancy scheme with `data` data fragments and `parity` parity fragments.
+
+    The data fragments come first, and are slices of the block. Any `data` fragments can rebuild the block.
 
     Replication is the case data = 1, where every fragment is the whole block.
     """
