@@ -35,7 +35,7 @@ class BlockStore(Protocol):
         ...
 
     def wanted(self, policy: Policy, blocks: Sequence[StoredBlock]) -> tuple[StoredBlock, ...]:
-        """Returns the rows of blocks that were written under another policy, updated for `policy`.
+        """Returns the blocks' rows, marked for conversion to `policy`. The blocks were written under another policy.
 
         Only each row's `wanted` field changes. It names the scheme that the block should be converted to.
         """

@@ -37,7 +37,7 @@ LAYOUT_SECONDS = 5.0
 LAYOUT_LOOK_SECONDS = 0.02
 PROBE_DEADLINE_SECONDS = 10.0
 KNOWN_DOWN = "known_down"
-"""The name of a field of the error blocks.unreadable.
+"""The name of the field of the blocks.unreadable error that says whether waiting is pointless.
 
 The field is true if the control group lists too many of the block's devices as down. The caller should then not wait.
 """
@@ -211,9 +211,12 @@ class _BlockRead:
     _hull: tuple[int, int] = (0, 0)
     _degraded: bool = False
     _spare: bool = False
-    """True once more requests than necessary may be in flight."""
+    """Whether hedging has begun, so the read may finish before all of its requests do."""
     _hedged_at: float = -math.inf
-    """When slow requests were last hedged. A request that has become slow since must end the next wait at once."""
+    """The time of the last check for slow requests to hedge.
+
+    If another request has become slow since then, the next wait must end at once.
+    """
 
     @property
     def used(self) -> Iterable[int]:

@@ -33,7 +33,7 @@ _BAD = metrics.counter(
 
 @frozen
 class Report:
-    """Reports that the fragments `indexes` are missing or corrupt at the locations in the block's row."""
+    """A report that some of a block's fragments are missing or corrupt on the devices that its row lists."""
 
     block: StoredBlock
     owner: Owner
@@ -59,6 +59,7 @@ class Reports:
             self.on_report()
 
     def take(self, limit: int) -> list[Report]:
+        """Removes and returns up to `limit` reports, oldest first."""
         return [self._reports.pop(block) for block in list(self._reports)[:limit]]
 
     def put_back(self, reports: Iterable[Report]) -> None:

@@ -41,9 +41,9 @@ def choose_for_layout(policy: Policy, layout: Layout, stored: Stored) -> Choice:
 
 
 def predict_conversions(loads: Collection[Load], after: Layout) -> tuple[Load, ...]:
-    """Returns `loads` (stored bytes by profile), with `converted` set to the profile that `auto` will convert to.
+    """Predicts which stored data the `auto` profile will re-encode under the new layout `after`.
 
-    The prediction is for the new layout `after`.
+    Returns `loads` (stored bytes by profile), with `converted` set to the new profile wherever it changes.
     """
     domains = layout_domains(after)
 

@@ -66,4 +66,7 @@ CLASS_PLACES = {
     for name in STORAGE_CLASSES
     if name != STANDARD
 }
-"""Each storage class has a setting: a profile, a remote tier's scheme, or None for the class's default."""
+"""The setting that says how each storage class is stored, by class name.
+
+Its value is a profile, a remote tier's scheme, or None for the class's default.
+"""

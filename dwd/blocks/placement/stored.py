@@ -45,9 +45,12 @@ async def read_holdings(meta: MetaClient, group: GroupId, *, deadline: float) ->
 async def read_loads(meta: MetaClient, layout: Layout, *, deadline: float) -> tuple[Load, ...]:
     """Returns the stored bytes for each profile in use. Raises Unavailable or DeadlineExceeded.
 
-    A bucket's bytes are split in proportion to its block counts. Replicas that may be small blocks count under the
-    bucket's profile, which tolerates no more failures than they do. A bucket without counts also counts under its
-    profile: it is empty, or its leader runs release 1.2.
+    A bucket's bytes are split among its schemes in proportion to their block counts. Small blocks are stored as
+    replicas, so blocks with that replica scheme count under the bucket's profile. That profile tolerates no more
+    failures than the replicas do.
+
+    A bucket has no block counts if it is empty, or if its leader runs release 1.2. All its bytes then count under its
+    profile.
     """
     schemes: dict[str, Counter[str]] = {}
     for group in meta.shards():

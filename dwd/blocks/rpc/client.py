@@ -47,7 +47,7 @@ INFLIGHT_BYTES_MAX = 64 * MIB
 BACKGROUND_BYTES_MAX = 16 * MIB
 """The limit on large background payloads in flight to or from one node."""
 DEVICE_SHARE = 2
-"""One device may use half of a node's client or background byte budget.
+"""The divisor that limits one device to half of its node's client or background byte budget.
 
 A hung device therefore does not block the other devices on its node.
 """
@@ -224,7 +224,10 @@ class FragmentClient(ABC):
 
 
 class RemoteFragments(FragmentClient):
-    """Sends requests over bulk sockets or gRPC. A node's devices share streams, unless each has its own process."""
+    """Sends fragment requests over bulk sockets or gRPC.
+
+    The devices of a node share streams, unless that node runs a process per device.
+    """
 
     def __init__(self, channels: Channels, clock: Clock, dialer: BulkDialer | None = None) -> None:
         super().__init__(clock)

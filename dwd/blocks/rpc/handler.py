@@ -32,7 +32,7 @@ from dwd.runtime.files import Buffer
 from dwd.runtime.tasks import Tasks
 
 RECEIVED_BYTES_MAX = 192 * MIB
-"""The limit on client request bytes in progress, over all peers. Further requests get Busy."""
+"""The limit on the total size of running client requests from all peers. Further requests get Busy."""
 BACKGROUND_BYTES_MAX = 32 * MIB
 """The limit on repair bytes being written, over all peers. At the limit, the repair streams are not read."""
 STREAM_LIMITS = ServerLimits(requests_max=2_048, window_bytes=64 * MIB)

@@ -18,7 +18,7 @@ from dwd.runtime.files import Buffer
 
 Context: TypeAlias = "grpc.aio.ServicerContext[Any, Any]"
 PassOn: TypeAlias = Callable[[DeviceId, BulkListener, Context], Awaitable[None]]
-"""Hands a request for a bulk socket to the process that serves the device."""
+"""A callback that forwards a request for a bulk socket to the process that serves the device."""
 
 
 class FragmentServer(FragmentHandler):

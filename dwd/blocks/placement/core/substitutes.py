@@ -56,7 +56,8 @@ def choose_substitute(
 ) -> DeviceId | None:
     """Returns the best substitute for fragment `index`, or None if every usable device has another fragment.
 
-    It prefers the emptiest of the survival goal's `domains`, then the emptiest node, then the layout's `order`.
+    `domains` maps devices to the failure domains of the bucket's survival goal. The domain with the fewest of the
+    block's fragments is preferred, then the node with the fewest, and then the device that comes first in `order`.
     """
     others = {device for i, device in enumerate(places) if i != index and device is not None}
     per_node = Counter(nodes.get(device, NodeId(0)) for device in others)
