@@ -63,7 +63,7 @@ _log = structlog.get_logger("dwd.blocks")
 class StoreOptions:
     small_block_bytes: int = SMALL_BLOCK_BYTES
     tier: Callable[[], Tier] = lambda: TIER_DEFAULT
-    """Returns the cluster's customer tier, which applies to the buckets that set no tier."""
+    """A callback that returns the cluster's customer tier. It applies to buckets that set no tier of their own."""
     read_balance: Strategy = Strategy.ADAPTIVE
 
 
@@ -80,7 +80,7 @@ class ErasureBlockStore:
         options: StoreOptions | None = None,
         depots: TierStore | None = None,
     ) -> None:
-        """`depots` is the store for remote tiers. Without it, blocks in remote tiers cannot be read or written."""
+        """Creates the store. Blocks in remote tiers can be read or written only if `depots`, their store, is given."""
         self.reports = Reports()
         self.leftovers = Leftovers()
         self.latencies = Latencies(clock)
@@ -252,9 +252,9 @@ class ErasureBlockStore:
         return tuple(rows)
 
     def effective(self, policy: Policy, length: int) -> tuple[Profile, str]:
-        """Returns the scheme to write a block of this length with now, and the name of the scheme that is desired.
+        """Returns (the scheme to use now, the name of the desired scheme) for a block of this length.
 
-        The name is empty unless the returned scheme is only a fallback.
+        The name is empty unless the scheme to use is only a fallback.
         """
         wanted = self.choose_scheme(self.resolve_policy(policy).profile, length)
         fallback = choose_fallback(wanted, self.domains(), allow_fallback=policy.allow_fallback)
@@ -395,5 +395,5 @@ def encode_block(block: BlockId, profile: Profile, data: Buffer, layout: Layout,
 
 
 def _log_task_failure(task: str, error: BaseException) -> None:
-    """Logs at debug level only, because reads and writes handle the failures that still matter to them."""
+    """Logs a failed fragment request. Debug level is enough, because reads and writes handle their own failures."""
     _log.debug("fragment request failed", task=task, error=str(error))

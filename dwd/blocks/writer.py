@@ -51,7 +51,7 @@ ATTEMPTS_MAX = 4
 LOOK_SECONDS = 1.0
 """How often a write checks that its pending devices are still up."""
 SILENT_FACTOR = 4.0
-"""A slow device that has no replacement may take this many times as long as the slowest successful fragment write."""
+"""The timeout for a slow device that has no replacement, as a multiple of the slowest successful fragment write."""
 
 _HANDOFFS = metrics.counter(
     "dwd.blocks.handoffs",
@@ -63,8 +63,10 @@ _HANDOFFS = metrics.counter(
 
 @frozen
 class WriteRules:
-    """The constraints on a write. `willing` selects the devices. With `short`, fragments for unreachable devices may be
-    omitted. The block must survive the loss of one more domain of the kind `goal`.
+    """The constraints on writing one block.
+
+    `willing` returns whether a device may be used. If `short` is true, fragments for unreachable devices may be
+    omitted. The block must survive the loss of one more failure domain of the kind that `goal` names.
     """
 
     willing: Callable[[DeviceId], bool]
@@ -331,7 +333,10 @@ class _BlockWrite:
         )
 
     def _list_hedges(self, besides: int) -> list[DeviceId]:
-        """Returns the devices of the hedges in flight. A hedge or its original may win, so both devices are in use."""
+        """Returns the devices that are receiving hedged writes, except those for fragment `besides`.
+
+        Either a hedged write or its original may finish first, so both devices count as in use.
+        """
         pending = [s for s in self._active.requests.values() if s.index != besides and s.index not in self._stored]
         return [s.device for s in pending if s.device != self._places[s.index]]
 

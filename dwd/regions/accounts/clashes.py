@@ -36,9 +36,9 @@ def list_differing_settings(view: ControlView, other: Account) -> list[str]:
 def plan_automatic_merge(view: ControlView, federation: Federation, other: Account) -> MergeBuckets | None:
     """Returns the command that merges two buckets of the same name, if this region created the newer bucket.
 
-    Both buckets must have the same owner and settings, so that nobody gains access. A bucket that predates its
-    cluster's joining the federation is not merged, because the shared name is accidental. Such a bucket is recognized
-    by a creation time earlier than the timestamp in its federation-wide id.
+    Both buckets must have the same owner and settings, so that nobody gains access. A bucket created before its cluster
+    joined the federation is not merged, because the shared name is accidental. Such a bucket is recognized by a
+    creation time earlier than the timestamp in its federation-wide id.
     """
     name, own = other.name, federation.own
     local, row = view.shared_bucket_id(name), view.bucket(name)
@@ -69,7 +69,7 @@ def plan_requested_merge(view: ControlView, federation: Federation, other: Accou
 
 
 def plan_replicated_merge(view: ControlView, name: str, here: int) -> MergeBuckets:
-    """Returns the command that applies another region's merge of this region's bucket.
+    """Returns the command that repeats a bucket merge locally, after another region has merged the bucket `here`.
 
     Merges in several regions can form a cycle. Then the oldest bucket in the cycle survives.
     """

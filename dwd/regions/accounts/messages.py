@@ -13,7 +13,10 @@ from dwd.regions.membership.ports import Ask, Audience
 
 @frozen
 class OfferedAccount:
-    """An account, with its secret if it is an access key. The receiver encrypts the secret with its own keyring."""
+    """A user, access key or bucket that is sent to another region.
+
+    An access key comes with its secret, which the receiver encrypts with its own keyring.
+    """
 
     account: Account
     secret: str = field(default="", repr=False)

@@ -1,4 +1,4 @@
-"""Sends a changed named encryption key to the other regions at once, and reports where the change had no effect."""
+"""Pushes a change of a named encryption key to the other regions at once, and warns of those that did not apply it."""
 
 from __future__ import annotations
 

@@ -56,7 +56,10 @@ _log = structlog.get_logger("dwd.accounts")
 
 
 class AccountReceiver:
-    """Serves `OfferAccounts` on any node, and reconciles buckets as a `Worker` on the control leader.
+    """Applies other regions' changes to users, access keys and buckets.
+
+    Any node serves `OfferAccounts`. On the control group's leader, this is also the `Worker` that reconciles local
+    buckets.
 
     `require_confirmed` raises if this region may be running on outdated disks. That keeps stale objects from reviving a
     deleted bucket.
@@ -182,7 +185,7 @@ class AccountReceiver:
         return AccountsDigest(digest=(await self._meta.read(SumAccounts(), deadline=self._new_deadline())).digest)
 
     async def _merge_page(self, page: Sequence[OfferedAccount]) -> None:
-        """Merges a page of accounts in an order that lets no account take effect without its protections.
+        """Merges a page of accounts, ordered so that protections are in place before the accounts that they protect.
 
         Cluster-wide protections come first, then other protections and named keys, then all other accounts.
         """

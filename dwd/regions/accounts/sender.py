@@ -1,7 +1,8 @@
 """Sends changed accounts (users, access keys and buckets) to every region that stores objects, revocations first.
 
-Cursors are kept only in memory, and digests make that safe. A new leader sends nothing to a region with an equal
-digest. It resends everything if the digests keep differing, for example after a region restarts on outdated disks.
+The send positions are kept only in memory. That is safe because regions also compare digests of all their accounts. A
+new leader sends nothing to a region with an equal digest. It resends everything if the digests keep differing, for
+example after a region restarts on outdated disks.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ ASK_SECONDS = 30.0
 RETRY_SECONDS = 1.0
 COMPARE_SECONDS = 15.0
 DIFFERENCES_MAX = 3
-"""Everything is resent after this many consecutive comparisons find the same pair of unequal digests."""
+"""The number of consecutive comparisons with the same two unequal digests after which all accounts are resent."""
 
 _log = structlog.get_logger("dwd.accounts")
 
@@ -44,7 +45,10 @@ class _Follower(Destination):
 
 
 class AccountSender:
-    """Implements `Worker` on the control leader. `wake` asks the runner to call `work` soon."""
+    """The `Worker` that sends account changes to other regions, on the control group's leader.
+
+    `wake` asks the runner to call `work` soon.
+    """
 
     name = "accounts.send"
     idle_seconds = RETRY_SECONDS

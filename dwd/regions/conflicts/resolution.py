@@ -46,7 +46,11 @@ def default_conflict_suffix(record: ConflictRecord, charter: FederationConfig) -
 
 @frozen
 class OpenConflict:
-    """A conflict record as it was read, and who resolves it. Every method raises the errors of CloseConflict."""
+    """An unresolved conflict, with one method for each way to resolve it.
+
+    `record` is the conflict as it was read, and `who` names the operator or strategy that resolves it. Every method
+    raises the errors of the CloseConflict command.
+    """
 
     context: Context
     row: BucketRow

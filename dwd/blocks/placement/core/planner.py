@@ -144,7 +144,7 @@ class Planner:
                 yield from members if len(members) < 2 else self._preference.sorted(partition, members)
 
     def _choose_least_full(self, partition: int, rank: int) -> int:
-        """Returns the least overfull device that fits. It is the fallback when all fitting devices are full."""
+        """Returns the least overloaded device that the failure domains allow, for when all such devices are full."""
         fitting = [d for d in range(self._count) if self._fits(partition, rank, d)]
         return min(fitting, key=lambda d: (self._used[d] / max(1.0, self._targets[rank][d]), d))
 
