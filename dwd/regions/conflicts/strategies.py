@@ -24,7 +24,7 @@ from dwd.objects.core.headers import decode_if_extended
 from dwd.objects.encryption import EncryptionMode
 
 SIDE_BYTES_MAX = 1 * MIB
-"""Larger objects are not sent to a merge hook."""
+"""The size limit for each conflicting version. Larger objects are not sent to a merge hook."""
 _CUSTOMER_KEY = "it is encrypted with a customer-provided key"
 _VERSIONED = "versioning has since been enabled on the bucket"
 
@@ -42,7 +42,7 @@ class Plan:
 
 
 def resolver_region(charter: FederationConfig, settings: Replication) -> Region | None:
-    """Returns the single region that applies the strategy: the oldest active region that stores the whole bucket."""
+    """Returns the one region that resolves the bucket's conflicts: the oldest active region with the whole bucket."""
     return next(
         (
             region

@@ -27,7 +27,7 @@ from dwd.runtime.worker import Progress
 LOOK_SECONDS = 1.0
 STEP_SECONDS = 30.0
 REST_MS_A_RECORD, REST_MS_MAX = 5, 300_000
-"""The pause between rounds grows with the number of open records, which limits the load on a busy shard."""
+"""The pause between rounds per open conflict, and the longest pause. Pausing limits the load on a busy shard."""
 RETRY_MS_MIN, RETRY_MS_MAX = 2_000, 3_600_000
 FAILED_MAX = 10_000
 """The maximum number of failed records whose backoff is tracked."""

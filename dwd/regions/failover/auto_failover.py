@@ -18,7 +18,10 @@ _EXCHANGING = frozenset({RegionState.ACTIVE, RegionState.DRAINING})
 
 
 class AutoFailover:
-    """Implements `Worker`. It runs on the leader of the control group."""
+    """The `Worker` that starts automatic failovers and reopens this region after it was fenced.
+
+    It runs on the leader of the control group.
+    """
 
     name = "failover.warden"
     idle_seconds = 1.0
@@ -83,9 +86,10 @@ class AutoFailover:
             await parts.change_config(lambda config: transitions.readmit(config, own, parts.clock.unix_ms()))
 
     async def _has_refused_changes(self, federation: Federation, peers: list[Region]) -> bool:
-        """Returns whether rejected changes, including dead letters that were just requeued, prevent reopening.
+        """Returns whether this region must stay closed because another region rejected some of its changes.
 
-        A backlog is ignored while bucket names clash, because such buckets do not replicate.
+        Dead letters that were just requeued count too. A backlog is ignored while bucket names clash, because such
+        buckets do not replicate.
         """
         parts, own = self._parts, federation.own
         for peer in peers:

@@ -65,7 +65,7 @@ class FailoverContext:
         )
 
     async def describe_readiness(self, source: Region, target: Region, *, is_lost: bool = False) -> list[str]:
-        """Returns the readiness findings as text.
+        """Returns lines of text that say why `target` may not be ready to replace `source`.
 
         Findings can change at any time, so a job plan lists them among its estimates.
         """
@@ -78,7 +78,7 @@ class FailoverContext:
         return await self.paxos.change(amend, without=without, deadline=self.soon())
 
     async def finish_failover(self, name: str, *, without: int = 0) -> Failover:
-        """Makes a failover take effect in the regions that it opens for writes.
+        """Completes a failover by applying the new config in the regions that it opens for writes.
 
         Returns the failover's record, with the measured RTO.
         """

@@ -1,7 +1,8 @@
 """Decides, on each node, whether to divert clients or reject writes while the region cannot reach a majority.
 
-Hazard: the lease goes by the clocks of the region's own nodes. One that is more than CLOCKS_APART_MS behind the control
-leader acknowledges writes for that much longer than a failover waits.
+Hazard: each node times the region's lease with its own clock. A failover allows for a clock that is CLOCKS_APART_MS
+behind the control leader's. A node that is further behind acknowledges writes for that much longer than the failover
+waits.
 """
 
 from __future__ import annotations
@@ -17,10 +18,13 @@ from dwd.regions.settings import WHEN_CUT_OFF, WhenCutOff
 LEASE_MS = 15_000
 """How long a region keeps serving clients after it last reached a majority."""
 LEASE_VERSION = 19
-"""From this active version on, every node of the region enforces the lease."""
+"""The first active cluster version at which every node of a region enforces the region's lease."""
 CLOCKS_APART_MS = 2_000
 MEMBERS_MIN = 3
-"""With only two regions, neither can distinguish the other's failure from its own isolation."""
+"""The minimum number of regions for the isolation policy to apply.
+
+With only two regions, neither can distinguish the other's failure from its own isolation.
+"""
 
 
 def get_isolation_policy(view: ControlView, federation: Federation) -> WhenCutOff:
@@ -29,7 +33,10 @@ def get_isolation_policy(view: ControlView, federation: Federation) -> WhenCutOf
 
 
 class Isolation:
-    """Implements `dwd.objects.regions_port.Lease` from the local control state, without network calls."""
+    """Reports whether this region has been cut off from the majority for too long to serve clients.
+
+    It implements `dwd.objects.regions_port.Lease` from the local control state, without network calls.
+    """
 
     def __init__(self, view: ControlView, clock: Clock) -> None:
         self._view, self._clock = view, clock

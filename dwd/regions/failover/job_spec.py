@@ -30,7 +30,7 @@ class FailoverSpec:
     source: RegionId
     target: RegionId
     without: int = 0
-    """A region whose vote does not count."""
+    """The number of a region to exclude from the vote on the config change, or 0 for none."""
     forced: bool = False
 
     def encode(self) -> bytes:

@@ -12,12 +12,18 @@ from dwd.regions.membership.ports import Ask, Audience
 
 @frozen
 class Probe(Ask[Outlook]):
-    """Asks a region for its own report, and for its copies of the reports of regions that the caller cannot reach."""
+    """A health probe, which asks a region for its reachability report.
+
+    The region also relays its copies of the reports of the `missing` regions, which the caller cannot reach.
+    """
 
     audience: ClassVar[Audience] = Audience.STALE
     missing: tuple[RegionId, ...] = ()
     epoch: int = 0
-    """If nonzero, a response renews the caller's lease. A region that knows a newer epoch rejects the probe."""
+    """The caller's epoch if a response will renew the caller's lease, and otherwise 0.
+
+    A region that knows a newer epoch for the caller rejects the probe.
+    """
 
 
 @frozen
@@ -37,7 +43,7 @@ class RegionStanding:
     bytes_per_second: int = 0
     """The lowest current bandwidth limit toward the targets, or 0 if there is none."""
     clashing: tuple[str, ...] = ()
-    """A sample of the names under which this region and another created different buckets."""
+    """A sample of the bucket names that refer to different buckets in this region and in another."""
 
     @property
     def is_settled(self) -> bool:
@@ -54,11 +60,14 @@ class AskStanding(Ask[RegionStanding]):
     charter: bytes
     towards: tuple[RegionId, ...]
     mark: int = 0
-    """Ignores changes after this feed position, because a closed region still relays other regions' changes."""
+    """The position in the change feed after which changes are not counted.
+
+    The limit is needed because a region that is closed to writes still relays other regions' changes.
+    """
     without_parked: bool = False
-    """Ignores the changes that need an operator: dead letters, and buckets whose names clash."""
+    """Whether to leave out the changes that need an operator: dead letters, and buckets whose names clash."""
     without_accounts: bool = False
-    """Skips comparing users, keys and buckets.
+    """Whether to skip comparing users, keys and buckets.
 
     The comparison needs a call in the reverse direction, which can fail briefly after a region joins.
     """

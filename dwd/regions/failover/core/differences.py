@@ -1,6 +1,7 @@
-"""Compares the configuration of two regions.
+"""Compares the configuration of two regions, and suggests a command that fixes each difference.
 
-If changing either region would fix a difference, both failover directions suggest the same command, which fixes both.
+Some differences can be fixed in either region. The same command is then suggested for both failover directions, so
+running it once fixes both.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ _BEHAVIOR_SETTINGS = ("objects.", "compliance.", "classes.", "lifecycle.", "audi
 Other settings may differ on purpose, to suit each region's hardware.
 """
 IsShared = Callable[[str], bool]
-"""Returns whether both regions store the bucket."""
+"""A predicate that takes a bucket name, and returns whether both regions store that bucket."""
 
 
 def compare(

@@ -13,7 +13,7 @@ from dwd.regions.failover.core.reports import FRESH_MS, Arrears, Observation, Ou
 from dwd.regions.failover.core.transitions import describe_hold
 
 LAG_MS_MAX = 60_000
-"""A region whose replication lag exceeds this is degraded."""
+"""The replication lag above which a region counts as degraded."""
 
 
 class Health(StrEnum):

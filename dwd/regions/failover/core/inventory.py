@@ -15,7 +15,7 @@ from dwd.regions.accounts.messages import KeyStates
 SETTINGS, DEFAULTS, NOTIFICATIONS, BACKED_UP = "settings", "defaults", "notifications", "backups"
 CHANNELS = "alert_channels"
 SECTIONS_BYTES_MAX = 320 * KIB
-"""Keeps an inventory, including its named keys, small enough for one record."""
+"""The size limit for an inventory's sections. The whole inventory, with its named keys, must fit in one record."""
 
 
 @frozen
@@ -84,7 +84,7 @@ class Direction:
 
 
 def limit_size(inventory: Inventory) -> Inventory:
-    """Replaces the largest sections with their digests until the rest fits."""
+    """Shrinks an inventory to the size limit, by replacing its largest sections with their digests."""
     sizes = {name: len(to_json(entries)) for name, entries in inventory.sections.items()}
     oversized = {}
     while sum(sizes.values()) > SECTIONS_BYTES_MAX:

@@ -56,6 +56,7 @@ def check_capacity(
 def check_automatic(
     direction: Direction, config: FederationConfig, target: Inventory | None, now_unix_ms: int
 ) -> Iterator[Finding]:
+    """Yields the problems that affect automatic failover, if it is turned on."""
     if not config.auto_failover_seconds:
         return
     if target is not None and target.sections.get(CHANNELS) == {}:

@@ -20,7 +20,7 @@ Without it, one lost probe would make a very regular link count as failed.
 
 
 class Detector:
-    """Watches one region. Times are monotonic seconds."""
+    """The failure detector for one region. Times are monotonic seconds."""
 
     def __init__(self, *, expected_seconds: float, since: float) -> None:
         self._intervals = deque([expected_seconds], maxlen=WINDOW)

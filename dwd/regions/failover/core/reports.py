@@ -11,9 +11,9 @@ from dwd.meta.core.shard.replication.rows import Backlog
 from dwd.regions.failover.core.phi import PHI_SUSPECT
 
 RENEW_MS = 10_000
-"""An unchanged report is renewed this often."""
+"""How often a region stores its report again if nothing has changed."""
 FRESH_MS = 30_000
-"""Older reports are ignored when computing health."""
+"""The age beyond which a report is ignored when computing health."""
 
 
 @frozen
@@ -58,7 +58,7 @@ class RegionReport:
     at_unix_ms: int
     observations: tuple[Observation, ...]
     majority_unix_ms: int = 0
-    """When the last probe round that reached a majority began, always by the reporter's own clock."""
+    """The start time of the last probe round that reached a majority of regions. It uses the reporter's own clock."""
     lease_ms: int = 0
     """How long after `majority_unix_ms` the reporter stops acknowledging writes. 0 means never."""
 
@@ -104,7 +104,7 @@ class Outlook:
 
 
 def is_majority(answering: int, others: int) -> bool:
-    """Returns whether a region plus `answering` of the `others` form a majority."""
+    """Returns whether a region has a majority, counting itself, if `answering` of its `others` peers respond."""
     return 2 * (answering + 1) > others + 1
 
 

@@ -5,7 +5,7 @@
 
 Invariants:
 * each transition may be applied twice or late: the record of its failover says whether it is still due;
-* a source is closed for as long as its record is RUNNING, and at most one record is;
+* a source region is closed while its failover's record is RUNNING, and at most one record is RUNNING;
 * some region always takes writes.
 """
 
@@ -121,7 +121,7 @@ def compute_hold_ms(charter: FederationConfig, now_unix_ms: int) -> int:
 
 
 def describe_hold(charter: FederationConfig, now_unix_ms: int) -> str:
-    """Describes the remaining wait under the hourly limit, or returns an empty string if there is none."""
+    """Describes the wait until the next automatic failover is allowed, or returns an empty string if there is none."""
     if not (hold_ms := compute_hold_ms(charter, now_unix_ms)):
         return ""
     return f"automatic failover is held back for {format_duration(hold_ms / 1000)} by the limit of one an hour"
@@ -153,9 +153,9 @@ def record_data_loss(charter: FederationConfig, name: str, risk: Risk) -> Federa
 
 
 def readmit(charter: FederationConfig, proven: Region, now_unix_ms: int) -> FederationConfig:
-    """Reopens a fenced region as a secondary, if the region's epoch still equals `proven.epoch`.
+    """Reopens a fenced region as a secondary, unless its epoch has changed since it caught up.
 
-    Replication must have caught up in both directions during that epoch.
+    `proven` is the region as of the epoch in which replication must have caught up in both directions.
     """
     region = charter.region_by_number(proven.number)
     if (region.state, region.epoch) != (RegionState.FENCED, proven.epoch):
