@@ -18,9 +18,9 @@ from dwd.regions.failover.messages import RegionStanding
 
 CATCH_UP, STOP, DELIVER, SWITCH = STEPS = ("catch up", "stop writes", "lag to zero", "switch traffic")
 CLOSE_BEHIND_MS = 2_000
-"""Writes are stopped only once the target's lag is at most this."""
+"""The replication lag that the target must get down to before the source stops accepting writes."""
 CLOSED_MS_MAX = 60_000
-"""If writes stay stopped for longer than this, the source reopens and the job fails."""
+"""The longest time that the source may stay closed to writes. After that, it reopens and the job fails."""
 CATCH_UP_SECONDS, DELIVER_SECONDS = 1.0, 0.1
 NAMES = {
     FailoverKind.PLANNED: "region.failover",
@@ -35,7 +35,7 @@ _AFTERWARDS = {
 
 
 class PlannedKind:
-    """Implements `JobKind` for one of the failover kinds in NAMES. It can run in any region."""
+    """The job for a planned failover, failback or drain. It implements `JobKind`, and can run in any region."""
 
     def __init__(self, parts: FailoverContext, manner: FailoverKind) -> None:
         self._parts = parts

@@ -1,8 +1,10 @@
 """Checks, on request and every few minutes, whether every data region is ready to replace every other.
 
-Each region stores the last inventory of the others, because the comparison matters most once one of them is lost.
+Each region stores the last known configuration (inventory) of the others, because the comparison matters most once a
+region is lost.
 
-Invariants: a region that could not be asked never counts as ready. No finding, and no failure here, stops a failover.
+Invariants: a region that could not be asked never counts as ready. Neither a finding nor an error in this check stops a
+failover.
 """
 
 from __future__ import annotations
@@ -73,7 +75,10 @@ class _Response:
 
 
 class ReadinessMonitor:
-    """Implements `Worker`, on the control leader. Any node answers `AskInventory`."""
+    """The `Worker` that checks whether the regions are ready for a failover.
+
+    It runs on the control group's leader, but any node answers `AskInventory`.
+    """
 
     name = "failover.readiness"
     idle_seconds = CHECK_SECONDS
@@ -85,7 +90,10 @@ class ReadinessMonitor:
         self._stored = Records("region-inventory", Inventory, meta=meta, clock=clock)
         self._warnings: dict[str, int] = {}
         self.collect: Callable[[], Awaitable[Inventory]] | None = None
-        """Collects this region's inventory. A higher layer sets it, because features own most configuration."""
+        """The callback that collects this region's configuration.
+
+        A higher layer sets it, because features own most configuration.
+        """
         links.serve(AskInventory, self._serve_inventory)
 
     def export_gauge(self) -> Callable[[], None]:

@@ -1,7 +1,8 @@
-"""Probes the other regions, and stores all their reports in the control group.
+"""Probes the other regions, and stores all their reachability reports in the control group.
 
-Only the control group's leader probes, so a link costs the same however many nodes there are. Any node answers, with a
-linearizable read of that group. So a region that has lost its quorum appears to be down.
+Only the control group's leader sends probes, so the traffic between two regions does not grow with their size. Any node
+can answer a probe, but needs a linearizable read of its control group to do so. A region that has lost its quorum
+therefore appears to be down.
 """
 
 from __future__ import annotations
