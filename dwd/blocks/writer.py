@@ -333,10 +333,7 @@ class _BlockWrite:
         )
 
     def _list_hedges(self, besides: int) -> list[DeviceId]:
-        """Returns the devices that are receiving hedged writes, except those for fragment `besides`.
-
-        Either a hedged write or its original may finish first, so both devices count as in use.
-        """
+        """Returns the devices of hedged writes in flight. They count as in use, because either write may win."""
         pending = [s for s in self._active.requests.values() if s.index != besides and s.index not in self._stored]
         return [s.device for s in pending if s.device != self._places[s.index]]
 

@@ -89,7 +89,7 @@ class Outlook:
         )
 
     def get_urgent_fields(self) -> object:
-        """Returns the fields whose change must be stored immediately."""
+        """Returns a snapshot of the key report fields. If it changes, the reports must be stored at once."""
         return {
             (report.region, probe.region): (
                 probe.trouble,
