@@ -20,7 +20,7 @@ LOOK_SECONDS = 0.2
 
 
 class RegionRemoveKind:
-    """Implements `JobKind`. It runs in a region that stays."""
+    """The `JobKind` that removes a region. It runs in one of the regions that remain."""
 
     name = "region.remove"
 
@@ -69,7 +69,7 @@ class RegionRemoveKind:
         job.conclude(f"region {region.name} is {region.state.name.lower()}")
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Undoes nothing, because a removal is permanent."""
+        """Handles the job's cancellation. It undoes nothing, because a removal is permanent."""
 
     async def _check_dangers(self, charter: FederationConfig, region: Region, *, force: bool) -> list[str]:
         """Returns warnings about what could be lost. Without `force`, raises SafetyRefused for the first danger."""

@@ -32,7 +32,7 @@ EXAMPLE_RATES = {"100 Mbit/s": 12_500_000, "1 Gbit/s": 125_000_000}
 
 
 class SeedKind:
-    """Implements `JobKind`. It runs in the new region."""
+    """The `JobKind` that waits for a new region's initial copy of the data. It runs in the new region."""
 
     name = "region.seed"
 
@@ -81,7 +81,10 @@ class SeedKind:
         job.conclude(federation.why_closed() or f"region {federation.own.name} is ready for clients")
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Undoes nothing: objects go on arriving, and the region is not ready until the job has run again."""
+        """Handles the job's cancellation, which undoes nothing.
+
+        Objects continue to arrive, but the region is not marked as ready until the job has run again.
+        """
 
     async def _estimate(self, federation: Federation, source: Region) -> tuple[int, str]:
         """Returns how many bytes `source` still has to send to this region, and a line for the plan that says so."""
@@ -156,6 +159,6 @@ class SeedKind:
 
 
 def _pending_sources(federation: Federation) -> list[Region]:
-    """Returns the regions that the new one still waits for."""
+    """Returns the regions from which this region must receive its initial copy of the data."""
     peers = federation.peers() if federation.own.seeding else ()
     return [peer for peer in peers if not peer.seeding and peer.state is not RegionState.FENCED]

@@ -23,7 +23,7 @@ from dwd.regions.settings import WHEN_CUT_OFF
 
 
 class FenceKind:
-    """Implements `JobKind`."""
+    """The `JobKind` that fences a region and sends its clients to another region."""
 
     name = "region.fence"
 

@@ -1,7 +1,7 @@
-"""An operator's decision that a fenced region may reopen although other regions refuse some of its changes.
+"""Stores waivers. With a waiver, a fenced region may reopen although other regions reject some of its changes.
 
-Some refusals end only when the object is deleted, which a closed region does not allow. A waiver expires when the
-region is fenced again.
+Operators need this because some rejections end only when the object is deleted, and a closed region allows no deletes.
+A waiver expires when the region is fenced again.
 """
 
 from __future__ import annotations

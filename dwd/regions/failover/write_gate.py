@@ -1,7 +1,10 @@
 """Blocks or allows shard writes according to the federation config, and reports what is left to replicate.
 
-Invariant: gate commands and writes share the shard's log, and backlogs are read after every gate has committed. So no
-write commits after a closed region has reported its backlog, even from a node with a stale view.
+Each shard has a write gate, which rejects writes while the region is closed to clients.
+
+Invariant: no write commits after a closed region has reported its backlog, even from a node with a stale view. This
+holds because gate commands and writes share the shard's log, and backlogs are read after every gate command has
+committed.
 """
 
 from __future__ import annotations
@@ -33,7 +36,10 @@ BUCKETS_NAMED_MAX = 10
 
 
 class WriteGate:
-    """A `Worker` that updates the write gates of the shards that this node leads. Any node answers `AskStanding`."""
+    """A `Worker` that updates the write gates of the shards that this node leads.
+
+    On every node, it also answers requests for this region's replication status (`AskStanding`).
+    """
 
     name = "failover.gate"
     idle_seconds = 2.0
@@ -89,10 +95,10 @@ class WriteGate:
         return await self._request_status(region, request)
 
     async def why_behind(self, charter: FederationConfig, region: Region, source: Region) -> str:
-        """Returns why a region that restarted with stale disks is behind `source`, or an empty string.
+        """Checks whether `region` lacks changes from `source` because it restarted with stale disks.
 
-        The source's backlog does not show this, because the region had acknowledged what it now lacks. Raises whatever
-        `Links.ask` raises.
+        Returns a description of the problem, or an empty string. The source's backlog does not show such changes,
+        because the region acknowledged them before it lost them. Raises whatever `Links.ask` raises.
         """
         request = AskStanding(
             charter=encode_charter(charter), towards=(source.number,), without_accounts=True, check_disks=True
@@ -192,7 +198,7 @@ class WriteGate:
         return mark
 
     async def _update_gates(self, federation: Federation, groups: list[GroupId]) -> None:
-        """Sends the current write gate to the shards that lack this revision.
+        """Sends the current write gate to the shards that are not known to have applied the current config revision.
 
         Even a revision that changes nothing is sent, because it supersedes older commands still in flight.
         """

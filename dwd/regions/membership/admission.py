@@ -23,7 +23,10 @@ CERTIFICATES_KEPT_MAX = 4_096
 
 
 class RegionAdmission:
-    """Implements `dwd.net.rpc.admission.Admission`. It accepts other regions and holders of a local join token."""
+    """Admits nodes of other regions, and callers with a join token that this cluster issued.
+
+    Implements `dwd.net.rpc.admission.Admission`.
+    """
 
     def __init__(self, federation: Callable[[], Federation | None]) -> None:
         self._federation = federation

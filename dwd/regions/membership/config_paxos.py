@@ -33,7 +33,7 @@ from dwd.runtime.concurrency import for_each_concurrent
 STEP_SECONDS = 5.0
 """The timeout for one region's answer."""
 TELL_SECONDS = 1.0
-"""How long a change waits for regions to learn it. `ConfigGossip` updates the rest."""
+"""How long a proposer waits while it announces a decided config. `ConfigGossip` updates the regions that miss it."""
 RIVAL_PAUSE_SECONDS_MAX = 0.3
 BALLOT_RANDOM_BITS = 40
 """A ballot number is a round number followed by this many random bits, which distinguish proposers."""
@@ -69,11 +69,15 @@ class ConfigPaxos:
         believed: str = "",
         deadline: float,
     ) -> FederationConfig:
-        """Applies `amend` to the newest config, gets a majority of regions to accept the result, and returns it.
+        """Applies `amend` to the newest config, gets a majority of regions to accept the result, and returns that
+        result.
 
-        `amend` may be called several times, also on a config that has its change already. `without` is a permanently
-        lost region that does not count. Raises what `amend` raises, or Unavailable federation.no_quorum: the change may
-        then still take effect with the next one. `believed` is a data-region list that an operator has confirmed.
+        `amend` may be called several times, even on a config that already contains its change. `without` is the number
+        of a permanently lost region, which is not counted as a voter. `believed` is the hash of a list of data regions
+        that an operator has confirmed.
+
+        Raises whatever `amend` raises, or Unavailable federation.no_quorum. After federation.no_quorum, the change may
+        still take effect when the next change is proposed.
         """
         highest = 0
         while True:
@@ -112,7 +116,7 @@ class ConfigPaxos:
     async def learn(self, encoded: bytes, *, teller: Region | None = None, deadline: float) -> Federation:
         """Stores a config that Paxos has decided, unless a later revision is known. Returns the current federation.
 
-        Raises NotFound if the config lacks this cluster, Conflict if it cannot succeed ours, VersionRefused, and
+        Raises NotFound if the config lacks this cluster, Conflict if it cannot follow ours, VersionRefused, and
         Unavailable federation.unvouched if the sender, `teller`, is a witness that reports an unknown data-region list.
         """
         charter, known = decode_charter(encoded), self._meta.view.federation()

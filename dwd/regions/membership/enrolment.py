@@ -1,7 +1,7 @@
 """Turns a cluster into a region, by creating a federation or accepting an invitation.
 
-An invitation is a join token (`dwd.net.pki.tokens`) that the federation config names. So the newcomer knows the
-inviter's authority before its first call, and that call is under mutual TLS too.
+An invitation is a join token (`dwd.net.pki.tokens`) that is listed in the federation config. The token gives the
+joining cluster the inviting region's CA, so even the first call uses mutual TLS.
 """
 
 from __future__ import annotations

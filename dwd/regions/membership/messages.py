@@ -11,7 +11,7 @@ from dwd.regions.membership.ports import Ask, Audience
 
 @frozen
 class CharterNews:
-    """A region's config revision. It includes the encoded config if the caller's is older."""
+    """A reply with a region's config revision. It includes the encoded config if the caller has an older revision."""
 
     revision: int
     charter: bytes = b""
@@ -28,7 +28,10 @@ class Greeting(Ask[CharterNews]):
 
 @frozen
 class Ballot(Ask[CharterRow]):
-    """A Paxos request: the region learns the config in `charter` and votes on the next one; see `VoteOnCharter`."""
+    """A Paxos request to vote on the next federation config; see `VoteOnCharter`.
+
+    `charter` is the proposer's current config, which the receiving region learns before it votes.
+    """
 
     audience: ClassVar[Audience] = Audience.STALE
     charter: bytes

@@ -1,4 +1,4 @@
-"""Changes to the federation config. Each is idempotent, since it may be tried twice."""
+"""Functions that compute a changed federation config. They are idempotent, because a change may be tried twice."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""The data-region list: the part of the federation config that says who gets objects and accounts.
+"""Detects changes to the data-region list, which a witness region is not allowed to change.
 
-A witness cannot change it. Source: docs/design/regions.md.
+That list is the part of the federation config that says which regions receive objects and accounts. Source:
+docs/design/regions.md.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ def make_next_revision(base: FederationConfig, amended: FederationConfig) -> Fed
 
 
 def witness_only_error(witness: Region, known: FederationConfig, told: FederationConfig) -> Unavailable:
-    """Returns the error for a data-region list that only a witness reports."""
+    """Returns the error for a change to the list of data regions that only a witness has reported."""
     entries = {_digest_entry(entry) for entry in known.regions} ^ {_digest_entry(entry) for entry in told.regions}
     invited = set(known.invitations) ^ set(told.invitations)
     names = sorted({region.name for region, _ in entries} | {invitation.name for invitation in invited})
@@ -61,9 +62,10 @@ def _strong_configs(charter: FederationConfig) -> list[Pact]:
 
 
 def _digest_entry(region: Region) -> tuple[Region, str]:
-    """Returns the region without its failover state and, for a witness, without its endpoints and CAs.
+    """Returns the parts of a region that `regions_digest` hashes.
 
-    The CAs are also returned separately, because `repr` hides them.
+    The failover state is left out, as are a witness's endpoints and CAs. The CAs are also returned separately, because
+    `repr` hides them.
     """
     state = RegionState.REMOVED if region.state is RegionState.REMOVED else RegionState.ACTIVE
     region = replace(region, state=state, epoch=1, priority=0, labels=(), successor=0, seeding=False)
