@@ -1,7 +1,8 @@
 """Compares all buckets with the other regions: on request, on schedule, and after a link recovers.
 
-Replication trusts acknowledgments. This finds data that a region lost after acknowledging it, for example by restarting
-with stale disks. No progress is stored, so a new control leader or a restored region compares soon after it starts.
+Normal replication assumes that acknowledged data stays stored. The comparison finds data that a region lost after
+acknowledging it, for example by restarting with stale disks. No progress is stored, so a new control leader or a
+restored region compares soon after it starts.
 """
 
 from __future__ import annotations
@@ -29,14 +30,20 @@ from dwd.runtime.worker import Progress
 
 EVERY_SECONDS = 3_600.0
 SETTLE_SECONDS = 20.0
-"""The delay after startup or link recovery. Normal replication catches up first, leaving less to compare."""
+"""How long a comparison waits after startup or after a link recovers.
+
+Normal replication catches up in this time, which leaves less to compare.
+"""
 AGAIN_SECONDS = 120.0
 """The delay after a pass that repaired something, or could not compare everything."""
 PROOF_PAUSE_SECONDS_MIN = 0.5
 """The delay after a failed sync check. It doubles up to AGAIN_SECONDS."""
 SLICE_SECONDS = 3.0
 SLICE_LINES_MAX = 200
-"""The number of buckets and examples after which a comparison pauses, so that its result fits in a message."""
+"""The number of result lines (buckets and example differences) after which a comparison pauses.
+
+The limit keeps each partial result small enough for one message.
+"""
 _BUCKET_ERROR_CODES = frozenset({"geo.bucket_unknown", "geo.not_shared", "geo.settings_behind", "geo.settings_unknown"})
 _REPLICATING_STATES = frozenset({RegionState.ACTIVE, RegionState.DRAINING, RegionState.FENCED})
 
@@ -78,7 +85,10 @@ class SyncCheck:
 
 
 class AntiEntropy:
-    """A `Worker` that runs on the control leader. `silences` counts the failed gossip requests to each region."""
+    """The `Worker` that compares this region's buckets with those of other regions. It runs on the control leader.
+
+    `silences` counts the failed gossip requests to each region.
+    """
 
     name = "geo.compare"
     idle_seconds = 5.0

@@ -35,7 +35,10 @@ class BlockProgress:
 
 
 SendOneBlock = Callable[[PlacedBlock, BlockProgress, BlockProgress], Awaitable[Acknowledgement]]
-"""Sends one block, given the previous block's progress and this block's. It sets `sent` on the latter."""
+"""A function that sends one block.
+
+It receives the block, the previous block's progress and this block's progress. It sets this block's `sent` event.
+"""
 
 
 class _BlockRejected(Exception):

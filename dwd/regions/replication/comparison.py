@@ -58,15 +58,15 @@ _CAUSES = {Delivery.ACKNOWLEDGED: Cause.MISSING, Delivery.UNDER_WAY: Cause.UNDER
 
 @frozen
 class Difference:
-    """An entry, `newer`, that one region lacks. That is the local region if `lacked_here` is set."""
+    """An entry (`newer`) that one of two regions lacks. `lacked_here` says whether the local region lacks it."""
 
     newer: Sighting
     lacked_here: bool
     cause: Cause
     relayed: bool = False
-    """Whether the entry is a conflict resolution that a partial replica leaves for the resolving region to send.
+    """Whether the entry is expected to arrive from the region that wrote it to resolve a conflict.
 
-    A partial replica is a region that stores only part of the bucket. Sync checks do not wait for such an entry.
+    A region that stores only part of the bucket does not forward such an entry. Sync checks do not wait for it.
     """
 
 
@@ -96,9 +96,9 @@ class BucketDiff:
 
 @frozen
 class Comparison:
-    """Compares one bucket and records the results in `found`.
+    """Compares one bucket with its copy in another region, and records the results in `found`.
 
-    With `mend`, a version that either region lacks enters the other region's retry queue.
+    With `mend`, a version that one region lacks is queued for resending in the region that has it.
     """
 
     trees: Trees
@@ -140,7 +140,10 @@ class Comparison:
         return LEAVES
 
     async def _compare_page(self, ask: TellSightings) -> Slot | None:
-        """Compares one page from each region. Returns the last slot that both cover, or None at the end."""
+        """Compares one page of entries from each region.
+
+        Returns the last position that both pages cover, or None if no entries follow.
+        """
         region = self.found.region
         pages = (
             await self.trees.list_entries(region, ask),
@@ -176,9 +179,10 @@ class Comparison:
         return last_slot
 
     def _is_relayed(self, difference: Difference) -> bool:
-        """Returns whether this is a conflict tombstone that a partial replica holds back but counts as acknowledged.
+        """Returns whether the missing entry is a conflict resolution that its sender deliberately does not forward.
 
-        See `dwd.regions.replication.replacements`.
+        A region that stores only part of the bucket holds back such tombstones, but counts them as acknowledged. See
+        `dwd.regions.replication.replacements`.
         """
         if difference.cause is not Cause.MISSING or not difference.newer.has_replacement:
             return False

@@ -50,7 +50,10 @@ class Held:
     horizon: int = 0
     """The timestamp up to which tombstones may have been garbage-collected."""
     has_replacement: bool = False
-    """Whether this tombstone resolves a conflict by keeping its content, and is not about to be collected."""
+    """Whether the entry is a tombstone that resolves a conflict and carries the replacement content.
+
+    It is False if the tombstone may be garbage-collected soon.
+    """
 
     def has_deleted(self, one: Sighting) -> bool:
         """Returns whether this is a tombstone whose writer had seen the given version and all its edits."""
@@ -62,7 +65,9 @@ class Held:
         return self.lives and self.dated == one.dated and self.dot > one.dot
 
     def may_have_deleted(self, one: Sighting) -> bool:
-        """Returns whether the slot is empty, and a tombstone of the version could have been collected."""
+        """Returns whether the region has no entry, but may have deleted the version and garbage-collected its
+        tombstone.
+        """
         return not self.dot and self.horizon > one.dot
 
     def may_follow_deletion_of(self, one: Sighting) -> bool:
@@ -75,7 +80,7 @@ class Held:
 
 @frozen
 class CopiesAnswer:
-    """The state of each requested slot, in request order."""
+    """The reply to `AskAboutCopies`: what the region stores for each requested version, in request order."""
 
     held: tuple[Held, ...]
 
@@ -101,7 +106,7 @@ class AskAboutCopies(Ask[CopiesAnswer]):
 
 
 class CopyCheck:
-    """Answers `AskAboutCopies`."""
+    """Tells other regions which versions this region stores, by answering `AskAboutCopies`."""
 
     def __init__(self, context: Context) -> None:
         self._meta, self._clock = context.meta, context.clock
@@ -184,7 +189,7 @@ class CopyCheck:
 
 
 def build_drop_commands(view: ControlView, bucket: str, copies: Iterable[Copy]) -> dict[GroupId, DropCopies]:
-    """Returns the command for each shard that has some of the copies."""
+    """Groups the copies by shard, and returns one `DropCopies` command for each of those shards."""
     by_group: defaultdict[GroupId, list[Copy]] = defaultdict(list)
     for copy in copies:
         by_group[view.group_of(bucket, copy.slot.key)].append(copy)

@@ -1,6 +1,6 @@
 """Lets a shard's leader delegate block transfers to the region's other nodes, which use their own connections.
 
-The leader keeps the window and records all progress. It sends a block itself whenever another node fails to.
+The leader manages the send window and records all progress. It sends a block itself whenever another node fails to.
 """
 
 from __future__ import annotations

@@ -40,7 +40,7 @@ COMPARE, DROP = STEPS = ("compare", "drop")
 FORCED = b'{"forced":true}'
 LOOK_SECONDS = 5.0
 AGAIN_SECONDS = 3_600.0
-"""The delay after a job that failed or was cancelled, and left copies behind."""
+"""How long to wait before starting another job, if a failed or canceled job left copies behind."""
 
 
 @frozen
@@ -53,7 +53,7 @@ class UnknownCopies:
 
 
 class DropCopiesKind:
-    """Implements `JobKind`."""
+    """The `JobKind` that deletes this region's copies of a bucket that has moved to other regions."""
 
     name = DROP_COPIES
 
@@ -112,7 +112,7 @@ class DropCopiesKind:
         job.conclude(f"this region has no copies of bucket {bucket}")
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Undoes nothing, because the bucket's regions have everything that was dropped."""
+        """Handles the job's cancellation. It undoes nothing, because the bucket's regions have all that was dropped."""
 
     async def count_copies(self, bucket: str) -> int:
         """Returns the number of the bucket's versions stored in this region."""

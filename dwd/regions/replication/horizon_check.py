@@ -30,7 +30,10 @@ from dwd.regions.replication.shard_config import TOMBSTONE_MS_MIN, require_holde
 from dwd.runtime.concurrency import for_each_concurrent
 
 DOUBT_MS = TOMBSTONE_MS_MIN - 3_600_000
-"""The age below which no region can have collected a version's tombstone, even with a clock an hour ahead."""
+"""The age from which a version must be checked with other regions.
+
+No region can have garbage-collected the tombstone of a younger version, even if its clock is an hour ahead.
+"""
 ASK_SECONDS = 10.0
 _BUCKET_DELETED_CODE = "geo.bucket_was_deleted"
 OUTLIVED_BUCKET = error_to_ack(
@@ -40,9 +43,9 @@ OUTLIVED_BUCKET = error_to_ack(
         hint="delete the remaining copy, or force its replication to keep it",
     )
 )
-"""The sender's own rejection of a version that predates the deletion of its bucket.
+"""The rejection for a version that was written before its bucket was deleted.
 
-The receiver cannot detect this case, because its tombstones were deleted with the bucket.
+The sender produces it. The receiver cannot detect this case, because its tombstones were deleted with the bucket.
 """
 
 
@@ -56,7 +59,7 @@ class Doubt:
 
 @frozen
 class DoubtsAnswer:
-    """The slots that the region may have deleted and forgotten."""
+    """The reply to `AskAboutDoubts`: the versions that the region may have deleted without still having a tombstone."""
 
     slots: tuple[Slot, ...]
 
@@ -71,7 +74,7 @@ class AskAboutDoubts(Ask[DoubtsAnswer]):
 
 
 class HorizonCheck:
-    """Asks and answers `AskAboutDoubts`."""
+    """Asks other regions whether they may have deleted old versions, and answers the same question for them."""
 
     def __init__(self, meta: MetaClient, links: Links, clock: Clock) -> None:
         self._meta, self._links, self._clock = meta, links, clock
@@ -113,7 +116,10 @@ class HorizonCheck:
 
 
 def has_outlived_bucket(reason: str) -> bool:
-    """Returns whether a retry-queue entry with this reason is sent only by force."""
+    """Returns whether a retry entry's `reason` says that the version predates the deletion of its bucket.
+
+    Such an entry is sent only if it is forced.
+    """
     return _BUCKET_DELETED_CODE in reason
 
 

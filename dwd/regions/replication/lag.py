@@ -42,7 +42,7 @@ async def read_backlogs(
 ) -> tuple[Backlog, ...]:
     """Returns each region's backlog for every bucket, or only for `bucket`, summed over the shards.
 
-    An empty answer proves that all that was written before the call has arrived. Raises as `MetaClient` does.
+    An empty result proves that every write before the call has been replicated. Raises as `MetaClient` does.
     """
     await meta.refresh_view(deadline=deadline)
     per_shard: list[Backlog] = []

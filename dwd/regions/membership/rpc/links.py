@@ -47,16 +47,22 @@ EPOCH = "dwd-region-epoch"
 SHUNNED_SECONDS = 5.0
 """After an endpoint fails to answer, the region's other endpoints are tried first for this long."""
 LEAVE_SECONDS = 60.0
-"""How long calls may go on over channels that were replaced."""
+"""How long running calls may continue on a replaced channel before it is closed."""
 KNOCK_SECONDS = 10.0
 LIMITS = Limits(calls_max=512, calls_per_peer_max=256, connections_max=256, wide_area=True)
 STRIPED_BYTES_MIN = 16 * KIB
 STRIPE_BYTES, STRIPE_REQUESTS = 2 * MIB, 8
-"""A request skips a connection that has STRIPE_BYTES in flight, or STRIPE_REQUESTS times the request's size."""
+"""The limits at which a connection counts as full, so that a large request prefers another connection.
+
+A connection is full when its bytes in flight reach STRIPE_BYTES, or STRIPE_REQUESTS times the new request's size.
+"""
 STRIPES_MAX = 16
 """The maximum number of connections for large requests from this node to one region."""
 STRIPES_PER_LISTENER = 96
-"""The listener connections that all remote nodes share for large requests. The rest are for small requests."""
+"""How many of a listener's connections all remote nodes together may use for large requests.
+
+Its other connections are left for small requests.
+"""
 
 _log = structlog.get_logger("dwd.federation")
 
@@ -66,7 +72,7 @@ class _ChannelKey(NamedTuple):
     address: str
     bulk: bool
     stripe: int = 0
-    """Numbers the connections for large requests, from 1."""
+    """The number of this connection among the parallel connections for large requests, starting at 1."""
 
 
 class GrpcLinks:
@@ -222,10 +228,11 @@ class GrpcLinks:
         raise _unreachable_error(region, first_failure)
 
     async def probe_listener(self, address: str) -> str:
-        """Returns why the address does not reach this cluster's inter-region listener, or an empty string.
+        """Checks that the address leads to this cluster's inter-region listener. Returns the problem, or an empty
+        string.
 
-        TLS identifies the cluster. Only that listener rejects the cluster's own nodes with the codes of
-        `RegionAdmission`.
+        The TLS handshake proves that the address belongs to this cluster. The error code then identifies the listener:
+        no other listener rejects the cluster's own nodes with the codes of `RegionAdmission`.
         """
         if why := await _check_dial_target(address, KNOCK_SECONDS):
             return why
@@ -268,7 +275,10 @@ class GrpcLinks:
             self._unanswered_bytes -= Counter({key: len(encoded)})
 
     def _choose_stripe(self, region: Region, key: _ChannelKey, size: int) -> _ChannelKey:
-        """Returns the first connection that is not full, so that few are opened and TCP keeps their windows wide."""
+        """Chooses the connection for a large request: the first one that is not full.
+
+        This keeps the number of open connections low, so that their TCP windows stay large.
+        """
         federation = self._federation()
         senders = max(1, self._count_nodes() * (1 if federation is None else len(federation.peers())))
         count = min(max(2, STRIPES_MAX // len(self._addresses(region))), STRIPES_PER_LISTENER // senders)
