@@ -25,7 +25,7 @@ CHANGE_SECONDS = 20.0
 
 
 class ConfigGossip:
-    """Implements `Worker`. It runs on the leader of the control group."""
+    """A `Worker` on the control leader that regularly exchanges the federation config with other regions."""
 
     name = "federation.herald"
     idle_seconds = GREET_SECONDS

@@ -170,7 +170,10 @@ class AntiEntropy:
         return proof.holds
 
     def start_sync_check(self, region: RegionId) -> None:
-        """Starts a new sync check, because the region is or just was unreachable."""
+        """Starts a new check that both regions have the same data.
+
+        Call it when the region is unreachable or has just come back.
+        """
         due = self._clock.monotonic() + self.idle_seconds
         self._sync_checks[region] = SyncCheck(since_unix_ms=self._clock.unix_ms(), due=due)
 

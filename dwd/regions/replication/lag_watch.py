@@ -22,7 +22,10 @@ from dwd.runtime.worker import Progress
 
 LOOK_SECONDS = 1.0
 REST_FACTOR = 10
-"""The pause after a scan, as a multiple of its duration. Counting a long backlog is slow."""
+"""The pause after a scan, as a multiple of the scan's duration.
+
+Counting a long backlog is slow, so slow scans are repeated less often.
+"""
 REST_SECONDS_MAX = 30.0
 DOUBT_SECONDS = 30.0
 SCAN_SECONDS = 20.0
@@ -92,7 +95,7 @@ class LagWatch:
         return self._clock.monotonic() - self._measured_at
 
     def of_bucket(self, bucket: str) -> tuple[Backlog, ...]:
-        """Returns the backlogs of one bucket, cheaply enough for each request."""
+        """Returns the cached backlogs of one bucket. It is cheap enough to call for every request."""
         return tuple(self._by_bucket.get(bucket, ()))
 
     def by_shard(self) -> dict[GroupId, tuple[Backlog, ...]]:

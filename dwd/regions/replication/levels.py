@@ -1,4 +1,7 @@
-"""Provides cross-region quorums and the RPO guard to the object API, and serves other regions' quorum requests."""
+"""Gives the object API cross-region quorums, and serves the quorum requests of other regions.
+
+It also slows or rejects writes when the replication lag nears a bucket's recovery point objective (RPO).
+"""
 
 from __future__ import annotations
 
@@ -79,7 +82,10 @@ class Levels:
             await asyncio.sleep(min(pause, (deadline - self._clock.monotonic()) / 2))
 
     def _lag_at_most(self, bucket: str) -> tuple[float, str]:
-        """Returns an upper bound on the lag in seconds, and its cause. Writes since the last scan may be pending."""
+        """Returns an upper bound on the bucket's lag in seconds, and a phrase that explains the figure.
+
+        The bound is at least the age of the last scan, because writes since that scan may still be unreplicated.
+        """
         scan_age, federation = self._lag.age_seconds, self._meta.view.federation()
         worst = min(self._lag.of_bucket(bucket), key=lambda backlog: backlog.oldest, default=None)
         if worst is not None and federation is not None:

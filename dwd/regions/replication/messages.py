@@ -18,7 +18,7 @@ OFFERED_MAX = 100
 """The maximum number of versions in one offer."""
 REASON_CHARACTERS_MAX = 300
 PIPELINING_VERSION = 20
-"""The first version whose nodes accept pipelined blocks and support `SendBlock`."""
+"""The first cluster version whose nodes accept pipelined blocks and support `SendBlock`."""
 
 
 @frozen
@@ -51,14 +51,14 @@ class Offered:
     left_out: bool = False
     """Whether replication rules exclude the version for the receiver. It then has no content."""
     without_replacement: bool = False
-    """Whether this resolves a conflict with a replacement version that the receiver will never get.
+    """Whether the receiver must not wait for this conflict resolution's replacement, because it will never arrive.
 
     See `dwd.regions.replication.replacements`.
     """
     replacement_overwritten: bool = False
-    """Whether the replacement was overwritten without leaving a conflict record that the receiver lacks.
+    """Whether the receiver may accept a later write in place of a conflict resolution's replacement version.
 
-    The receiver may then accept any write that supersedes the replacement.
+    It is set if the replacement was overwritten, and the receiver lacks no conflict record that resulted from that.
     """
 
 
@@ -77,7 +77,7 @@ class Reception(IntEnum):
 
 @frozen
 class Acknowledgement:
-    """The answer about one version. `offset` is the first byte that is wanted."""
+    """A region's reply about one offered version. `offset` is the first byte that the region still needs."""
 
     reception: Reception
     offset: int = 0
@@ -92,7 +92,7 @@ WANTED = Acknowledgement(reception=Reception.WANTED)
 
 @frozen
 class OfferAnswer:
-    """One acknowledgement for each version, in their order."""
+    """The reply to an `Offer`: one acknowledgment for each version, in request order."""
 
     acknowledgements: tuple[Acknowledgement, ...]
 
@@ -124,7 +124,7 @@ class OfferPiece(Ask[Acknowledgement]):
     salt: bytes
     piece: Piece
     early: bool = False
-    """The previous block was not acknowledged yet, so this one may have to wait for it."""
+    """Whether this block was sent before the previous one was acknowledged. The receiver may then have to wait."""
 
 
 NO_PIECE = Piece(data=b"", wire_packing=0, length=0, crc32c=0)

@@ -51,15 +51,18 @@ LOCAL_SECONDS = 20.0
 ASK_SECONDS = 30.0
 """The timeout for an answer without object data."""
 REACH_SECONDS = 300.0
-"""The time to find a node of the region that takes object data. The transfer itself may take longer."""
+"""The timeout for reaching a node of the other region to transfer object data.
+
+The transfer itself may take longer.
+"""
 OFFERS_AT_ONCE = 4
 DELEGATED_BYTES_MIN = 256 * KIB
-"""A smaller block is not worth a call to another node."""
+"""The smallest block that another node is asked to send. A smaller block is not worth the extra call."""
 HALTED = frozenset({RegionState.PAUSED, RegionState.REMOVED})
 SENT_UNCOUNTED = "geo.sent_uncounted"
-"""The name of a control group setting whose value identifies a failover.
+"""The name of a control group setting that lets a fenced region send before it has measured its RPO.
 
-Senders no longer wait for that failover's RPO to be measured.
+Its value identifies the failover for which senders no longer wait for that measurement.
 """
 
 _SENT = counter("dwd.geo.sent", "Object bytes sent, by region", "By", labels=("region",), needed_by=Audience.PLANNERS)
@@ -99,7 +102,10 @@ class ObjectReplicator:
     window: SendWindow = field(default_factory=SendWindow)
     delegates: Delegates | None = None
     has_time: Callable[[], bool] | None = None
-    """Returns whether the background worker's time slice allows more work. It is None if a client is waiting."""
+    """A function that says whether the background worker has time for more work.
+
+    It is None if a client is waiting for the replication.
+    """
     is_worker_paused: Callable[[], bool] | None = None
 
     def may_continue(self) -> bool:
@@ -107,7 +113,11 @@ class ObjectReplicator:
         return self.has_time is not None and self.has_time() and not self.is_halted()
 
     def is_halted(self) -> bool:
-        """Returns whether this is background work, and its worker or either region is now paused or removed."""
+        """Returns whether background replication must stop.
+
+        It must stop if its worker is paused, or if either region is paused or removed. Replication that a client waits
+        for is not halted.
+        """
         if self.has_time is None:
             return False
         if self.is_worker_paused is not None and self.is_worker_paused():
@@ -118,7 +128,7 @@ class ObjectReplicator:
         return federation.charter.region_by_number(self.region.number).state in HALTED
 
     async def offer(self, parcels: Sequence[Parcel]) -> list[Acknowledgement]:
-        """Offers versions in batches, with everything except their blocks."""
+        """Sends versions to the region in batches, without their blocks. Returns an acknowledgment for each version."""
         answers = [WANTED] * len(parcels)
 
         async def send(first: int) -> None:
@@ -247,9 +257,10 @@ class ObjectReplicator:
         return WANTED if self.is_halted() else await self._send_piece(order, piece)
 
     def _should_delegate(self, placed: PlacedBlock) -> bool:
-        """Returns whether the link is fast, busy and unthrottled, and the block is large enough to delegate.
+        """Returns whether another node should send the block.
 
-        A throttle counts compressed bytes, which only the node that reads the block knows.
+        The block must be large enough, and the link must be fast, busy and unthrottled. Throttled links are excluded
+        because the throttle counts compressed bytes, which only the node that reads the block knows.
         """
         is_busy = min(self.window.used, self.window.limit // 2) > BYTES_MIN
         return is_busy and placed.content.length >= DELEGATED_BYTES_MIN and not self.throttle.limit(self.region.number)

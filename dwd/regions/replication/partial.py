@@ -1,4 +1,5 @@
-"""Keeps up to date the keys of a partial replica, which is a region that stores only part of a bucket.
+"""Ensures that a partial replica receives the newer versions of the keys that it stores. A partial replica is a region
+that stores only part of a bucket.
 
 A new version that no replication rule selects is offered without content. The receiver requests the content if it
 stores an earlier version of the key. That earlier version may still be in flight. So the partial replica offers back

@@ -142,7 +142,10 @@ def _rewrap_data_key(
 
 
 def _extract_extent(block: Piece, placed: PlacedBlock) -> Piece:
-    """Returns a block with only this extent. The other bytes belong to objects that may have to stay in this region."""
+    """Returns a new block that contains only the extent's bytes.
+
+    The other bytes of the original block belong to objects that may not be allowed to leave this region.
+    """
     stored, start, end = _unpack_and_verify(block, PACKED_BLOCK_BYTES_MAX), placed.start, placed.start + placed.length
     if block.packing:
         packed = PackedBlock(

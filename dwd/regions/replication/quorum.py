@@ -43,9 +43,9 @@ PATIENCE_SECONDS = 10.0
 """How long a step is retried after transient errors."""
 AGAIN_SECONDS_MIN, AGAIN_SECONDS_MAX = 0.05, 1.0
 HEAD_START_SECONDS = 2.0
-"""For this long, only the regions that have already answered this request are contacted.
+"""How long a request contacts only the regions that have already answered it, before it tries the others too.
 
-The other regions get the bytes by normal replication.
+Regions that are not contacted get the bytes by normal replication.
 """
 VERSIONS_AT_ONCE = 8
 _TIMED_OUT = "timed out"
@@ -68,7 +68,10 @@ class AskToCarry(Ask[Acknowledgement]):
 
 
 class Quorum:
-    """Implements `Majority`. `peers` are the other regions of the bucket."""
+    """Reads and writes one key in a majority of its bucket's regions.
+
+    Implements `Majority`. `peers` are the bucket's other regions.
+    """
 
     def __init__(
         self,
@@ -88,9 +91,12 @@ class Quorum:
         self._row, self._key, self._deadline = row, key, deadline
         self._peers_needed = (len(peers) + 1) // 2
         self._floor = 0
-        """From this version of the key onward, this region has every version that a majority has."""
+        """The oldest version of the key that has been compared with a majority of regions.
+
+        From that version onward, this region has every version that a majority has.
+        """
         self._last_pages: dict[str, dict[Slot, SharedEntry]] = {}
-        """The last page of each region that has answered."""
+        """The last page of the key's versions that each region has returned, by region name."""
 
     async def learn(self, version: int) -> None:
         """Fetches the key's versions that a majority of regions has and this region lacks."""

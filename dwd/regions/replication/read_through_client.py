@@ -1,4 +1,4 @@
-"""Looks up in other regions a version that this region lacks, and reads it from one of them.
+"""Reads a version that this region lacks from another region that has it (read-through).
 
 Invariants:
 * the registers of all regions that answer are merged first, so a tombstone in any of them hides the version;
@@ -51,12 +51,12 @@ from dwd.runtime.observability.metrics import Audience, counter
 
 FIND_SECONDS = 3.0
 SHUNNED_SECONDS = 10.0
-"""A region that has timed out is skipped for this long."""
+"""How long a region is skipped after a request to it has timed out."""
 RETRY_SECONDS = 1.0
 PAGES_MAX = 64
 """The maximum number of pages read from one region for one key."""
 ROOM_BYTES = 16 * BLOCK_BYTES
-"""The memory budget for read-through bytes that wait for their clients."""
+"""The memory limit for bytes that were read from other regions and are not yet sent to clients."""
 CHARGE_BYTES_MIN = ROOM_BYTES // 256
 """The minimum budget charged per read, which limits the number of concurrent small reads."""
 BLOCK_ENDS_MAX = 256
@@ -158,7 +158,7 @@ class RemoteVersion:
 
 
 class ReadThroughClient:
-    """Implements `ReadThrough`."""
+    """Finds versions that this region lacks in other regions. Implements `ReadThrough`."""
 
     def __init__(self, context: Context, links: Links) -> None:
         self._context, self._links = context, links
@@ -298,9 +298,10 @@ def _select_version(
 
 
 def _require_undisputed(own: Region, states: dict[Region, KeyStateAnswer], settings: Replication, slot: Slot) -> None:
-    """Raises Conflict if a full replica lacks the version and has collected newer tombstones.
+    """Raises Conflict if a region that stores the whole bucket may have deleted the version.
 
-    The version is not reported as missing, since that region may only have rejected it.
+    That is possible if the region lacks the version and has garbage-collected newer tombstones. The version is not
+    reported as missing, because that region may only have rejected it.
     """
     stamps = {
         region: entry.changed for region, state in states.items() for entry in state.entries if entry.slot == slot

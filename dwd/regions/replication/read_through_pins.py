@@ -55,7 +55,10 @@ class _PinnedVersion:
 
 
 class ReadThroughPins:
-    """The read-through pins of one node. Above the limits, the least recently used ones are released."""
+    """Keeps the versions that other regions read from this node pinned, so that their blocks are not deleted.
+
+    Above VERSIONS_MAX or BLOCKS_MAX, the least recently used pins are released.
+    """
 
     def __init__(self, context: Context) -> None:
         self._context = context

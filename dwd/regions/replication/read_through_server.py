@@ -66,7 +66,7 @@ class LendBlock(Ask[LentBlock]):
 
 
 class ReadThroughServer:
-    """Answers `LendVersion` and `LendBlock`, within the memory and bandwidth limits of replication."""
+    """Serves versions and blocks to other regions, within the memory and bandwidth limits of replication."""
 
     def __init__(self, context: Context, replicator: Callable[[Region, BucketRow], ObjectReplicator]) -> None:
         self._context, self._meta = context, context.meta
