@@ -51,7 +51,7 @@ MERGES_AT_ONCE = 50
 The merges share a commit, and preparing them blocks the event loop for a few milliseconds.
 """
 _TRANSIENT_CONFLICTS = frozenset({"meta.bucket_stale", "meta.layout_fenced", "meta.version_needed"})
-"""The conflicts that end once this node's view is up to date."""
+"""The codes of Conflict errors that stop occurring once this node's view of the control state is current."""
 
 _MERGED = counter(
     "dwd.geo.merged",
@@ -66,7 +66,7 @@ _CONFLICTS = counter(
 
 
 class Receiver:
-    """Answers `Offer` and `OfferPiece`."""
+    """Stores the versions and blocks that other regions send with `Offer` and `OfferPiece`."""
 
     def __init__(self, context: Context, doubts: HorizonCheck) -> None:
         self._horizon_check = doubts
@@ -234,8 +234,7 @@ class Receiver:
     async def _resend_resolution(
         self, sender: Region, row: BucketRow, version: Offered, local: SharedEntry | None, deadline: float
     ) -> None:
-        """If the sender offers a conflict record that this region has deleted, queues the record's tombstone for the
-        sender.
+        """Queues a conflict record's tombstone for a sender that still offers the deleted record.
 
         The sender may have garbage-collected that tombstone before the winning write arrived, and then recreated the
         record.
@@ -293,7 +292,7 @@ def _answer_without_bucket(offer: Offer) -> OfferAnswer:
 
 
 def unknown_bucket_error(bucket: str) -> Unavailable:
-    """Returns the error for a bucket that this region does not know by the identity that was named."""
+    """Returns the error for a bucket that this region lacks, or has under a different ID than the requested one."""
     return Unavailable(
         "geo.bucket_unknown",
         f"the region does not have bucket {bucket} yet, or has a different bucket with that name",

@@ -38,14 +38,14 @@ class CensusAnswer:
 
 @frozen
 class AskCensus(Ask[CensusAnswer]):
-    """Asks a region for the usage of some buckets. `identities` is parallel to `buckets`."""
+    """Asks a region for the usage of some buckets. `identities` holds the buckets' IDs, in the same order."""
 
     buckets: tuple[str, ...]
     identities: tuple[int, ...]
 
 
 class RemoteUsage:
-    """Implements `Copies` by sending and serving `AskCensus` requests."""
+    """Asks other regions for their bucket usage, and reports this region's usage to them. Implements `Copies`."""
 
     def __init__(self, *, meta: MetaClient, links: Links, clock: Clock) -> None:
         self._meta, self._links, self._clock = meta, links, clock

@@ -50,7 +50,7 @@ async def is_missing(meta: MetaClient, bucket: str, one: Offered, sender: Region
 async def prepare_tombstone(
     meta: MetaClient, bucket: str, one: Offered, region: RegionId, *, forced: bool, deadline: float
 ) -> tuple[Offered, Acknowledgement]:
-    """Decides how to send a tombstone whose replacement the region lacks.
+    """Decides how to send a conflict record's tombstone to a region that lacks the record's replacement.
 
     Returns the version to offer, and the result to report if the region still waits for the replacement.
     """

@@ -30,7 +30,11 @@ _RULE = re.compile(rf"(?:({_SPAN}(?:,{_SPAN})*) )?(?:({_TIME})-({_TIME}|24:00) )
 
 @frozen
 class Rule:
-    """A rate that applies for `minutes` from minute `begins` on each of `days`. Monday is 0. Rate 0 is unlimited."""
+    """One rule of a bandwidth schedule.
+
+    On each of `days` (Monday is 0), it starts at minute `begins` and lasts for `minutes`. `rate` is in bytes per
+    second, and 0 means unlimited.
+    """
 
     days: frozenset[int]
     begins: int

@@ -1,4 +1,4 @@
-"""Blocks requests to and from other regions while this region's disks may be stale."""
+"""Blocks requests to and from other regions while this region may be running on outdated disks."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class Requirement(Protocol):
 
 @frozen(kw_only=False)
 class GuardedLinks:
-    """Implements `Links`, and calls `require` before sending or serving each request."""
+    """A wrapper for `Links` that calls the check `require` before it sends or serves each request."""
 
     links: Links
     require: Requirement

@@ -50,7 +50,10 @@ _PURGED = counter(
 
 @frozen
 class Purge:
-    """Purges one bucket. The peer's federation config and accounts must already be merged."""
+    """Removes from one bucket the local versions that a peer has deleted.
+
+    The peer's federation config and accounts must already be merged into this region's.
+    """
 
     meta: MetaClient
     links: Links
@@ -80,9 +83,10 @@ class Purge:
                 raise
 
     async def withdraw_unvoted(self, pact: Pact) -> None:
-        """Withdraws writes made without a vote, on disks from before the bucket became strongly consistent.
+        """Withdraws the writes to a strongly consistent bucket that bypassed its cross-region vote.
 
-        The withdrawn objects become conflict records.
+        Such writes are made on stale disks that date from before the bucket became strongly consistent. The withdrawn
+        objects become conflict records.
         """
         name, trees = self.row.name, Trees(self.meta, self.clock)
         if await self._has_initial_data(pact):

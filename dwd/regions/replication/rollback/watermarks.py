@@ -40,7 +40,7 @@ RETRY_SECONDS = 0.2
 CONFIRM_SECONDS = 1.0
 UPTIMES_MAX = 32
 UNNOTED_MS_MAX = 15_000
-"""The most running time that can still be unrecorded when a region stops.
+"""The longest time for which a region can have run, just before it stopped, without recording that as uptime.
 
 A region records that it is running within 10 s of a change.
 """
@@ -58,7 +58,10 @@ class Uptime:
 
 @frozen
 class Watermark:
-    """A region's progress, as reported to a peer. `uptimes` holds the most recent periods, oldest first."""
+    """A counter that a region sends to a peer, so that the peer can later prove a rollback of the region's disks.
+
+    `uptimes` holds the most recent periods in which the region ran, oldest first.
+    """
 
     number: int = 0
     uptimes: tuple[Uptime, ...] = ()
@@ -75,7 +78,10 @@ class Watermark:
         return in_uptime and changed <= self.delivered
 
     def with_stop_time(self, unix_ms: int) -> Watermark:
-        """Returns a copy whose uptimes include the seconds before `unix_ms`, the time of a node's last log entry."""
+        """Returns a copy whose uptimes also cover the last seconds before a node stopped.
+
+        `unix_ms` is the time of that node's last log entry.
+        """
         earlier = tuple(span for span in self.uptimes if span.from_unix_ms <= unix_ms)
         if not earlier or earlier[-1].until_unix_ms >= unix_ms:
             return self
@@ -129,7 +135,10 @@ class Watermarks:
         self._behind = Records(BEHIND, Behind, meta=meta, clock=clock)
         self._started_unix_ms = clock.unix_ms()
         self._checked: set[RegionId] = set()
-        """The peers confirmed to have no newer watermark. Disks can be swapped only while this node is stopped."""
+        """The peers that have confirmed that they know no newer watermark of this region.
+
+        One check per peer is enough, because disks can be swapped only while this node is stopped.
+        """
         self._noted_stop_unix_ms: int | None = None
         self._found_stale = False
         self._started_alone = False
@@ -157,7 +166,11 @@ class Watermarks:
         self._raise_if_behind(lambda state: not state.purged)
 
     async def require_current(self, peer: Region, *, deadline: float) -> None:
-        """Raises Unavailable geo.old_disks until this region is purged and has recovered all that it acknowledged."""
+        """Raises Unavailable geo.old_disks while this region is recovering from stale disks.
+
+        Recovery ends when the region has removed what its peers had deleted, and has again all that it had
+        acknowledged.
+        """
         await self.require_purged(peer, deadline=deadline)
         self._raise_if_behind(lambda _: True)
 
@@ -170,7 +183,10 @@ class Watermarks:
         self._raise_if_behind(lambda state: not state.purged)
 
     async def require_caught_up(self) -> None:
-        """Raises Unavailable until catch-up ends. Before that, conflicts that a peer has resolved may be open here."""
+        """Raises Unavailable until a peer has checked this region's disks, and any catch-up has ended.
+
+        Before that, conflicts that a peer has resolved may still be open in this region.
+        """
         await self.require_confirmed()
         self._raise_if_behind(lambda _: True)
 
@@ -207,9 +223,9 @@ class Watermarks:
         self._started_alone = False
 
     async def check(self, peer: Region, *, deadline: float) -> WatermarkAnswer | None:
-        """Returns the peer's answer if it proves that the disks are stale, and otherwise None.
+        """Asks a peer whether this region's disks are stale. Returns the peer's answer if they are, and otherwise None.
 
-        A rollback is recorded in the control group, so that every node learns of it.
+        A detected rollback is recorded in the control group, so that every node learns of it.
         """
         answer, sent = await self._ask(peer, Watermark(), deadline), await self._last_told(peer)
         if answer.heard.number <= sent.number:
@@ -243,7 +259,7 @@ class Watermarks:
         await self._ask(peer, replace(watermark, delivered=delivered), self._new_deadline())
 
     async def record_stop_time(self) -> None:
-        """Records when this node's replicas last stopped. After a power loss, only their logs show that."""
+        """Records when this node's Raft replicas last stopped. After a power loss, only their logs show that time."""
         if (stopped_unix_ms := self._meta.stopped_unix_ms()) != self._noted_stop_unix_ms:
             with suppress(DwError):  # a control group that takes no writes must not hold reads up
                 for peer in self._peers():
@@ -275,7 +291,10 @@ class Watermarks:
         await self._behind.put(peer.cluster, Behind(purged=True))
 
     async def finish_catch_up(self, peer: Region, text: str, severity: Severity) -> None:
-        """Ends catching up with the peer. The event comes first, so that a crash cannot lose its warning."""
+        """Records that this region has stopped catching up with the peer.
+
+        The event with `text` is written first, so that a crash cannot lose its warning.
+        """
         event = RecordEvent(kind="region.caught_up", text=text, severity=severity)
         await self._meta.control(event, deadline=self._new_deadline())
         await self._behind.remove(peer.cluster)

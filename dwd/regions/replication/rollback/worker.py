@@ -34,7 +34,7 @@ from dwd.runtime.worker import Progress
 LOOK_SECONDS = 2.0
 HURRY_SECONDS = 0.5
 TELL_SECONDS = 10.0
-"""The interval between watermarks while objects change. A change of users, keys or buckets is reported at once."""
+"""How often watermarks are sent while objects change. A change of users, keys or buckets sends one at once."""
 
 _log = structlog.get_logger("dwd.geo")
 
