@@ -4,9 +4,9 @@
     SMALL   sends retry-queue entries of up to one block.
     LARGE   sends the other entries in turns.
 
-The batches of a turn overlap, so that the link does not idle while one is asked for or recorded.
+The batches of a turn overlap, so that the link does not idle while a batch is read or its result is recorded.
 
-Invariant: progress is recorded only after the region has answered. A sender that dies in between only sends again.
+Invariant: progress is recorded only after the region has answered. A sender that dies in between only causes a resend.
 """
 
 from __future__ import annotations
@@ -29,13 +29,19 @@ from dwd.regions.replication.object_replicator import LOCAL_SECONDS, ObjectRepli
 from dwd.runtime.concurrency import first_error, for_each_concurrent
 
 RELAY_MS = 3_000
-"""The delay before forwarding data from another region, because its origin is sending it too."""
+"""How long this region waits before it forwards data that it received from another region.
+
+The region of origin is sending the same data, so forwarding may turn out to be unnecessary.
+"""
 DEFERRED_MS_MIN, DEFERRED_MS_MAX = 250, 60_000
 """The bounds on the retry delay of a deferred change. Between them, the delay is half the change's age."""
 PARKED_MS = 600_000
 """The retry interval for rejected changes. An object lock may have expired, or a quota may have been raised."""
 KEY_REFUSALS = ("objects.no_such_named_key", "objects.named_key_disabled")
-"""The errors after which a recent change is retried sooner, because the encryption key may still be replicating."""
+"""The codes of rejections for a missing or disabled encryption key.
+
+A recent change that gets one is retried sooner than usual, because the key may still be replicating.
+"""
 SMALL_AT_ONCE = 32
 LARGE_AT_ONCE = 2
 """The number of objects of a batch that are sent concurrently.
@@ -57,7 +63,10 @@ class SendQueue(Enum):
 
 
 async def send_feed(replicator: ObjectReplicator, group: GroupId, cursor: Stamp) -> None:
-    """Offers the next pages of the feed, and advances the cursor. Raises as `ObjectReplicator` and `MetaClient` do."""
+    """Offers the next pages of a shard's change feed to the other region, and advances the feed's cursor.
+
+    Raises whatever `ObjectReplicator` and `MetaClient` raise.
+    """
     meta, clock = replicator.context.meta, replicator.context.clock
     recorded: list[asyncio.Event] = []
     try:
@@ -89,7 +98,10 @@ async def _send_page(
     previous: asyncio.Event | None,
     own: asyncio.Event,
 ) -> None:
-    """Offers a page immediately, advances the cursor once the previous page is recorded, and then sets `own`."""
+    """Offers a page of changes at once, but advances the feed's cursor only after the previous page has done so.
+
+    `previous` signals that the previous page has advanced the cursor. This call sets `own` to signal the same.
+    """
     try:
         advance = await _offer_page(replicator, cursor, page)
     except DwError:
@@ -152,9 +164,10 @@ async def send_queued(replicator: ObjectReplicator, group: GroupId, *, large: bo
 async def _offer_without_content(
     replicator: ObjectReplicator, batch: Sequence[tuple[Debt, SharedEntry]], *, large: bool
 ) -> list[Acknowledgement]:
-    """Offers only metadata first, to avoid sending bytes that the region already got elsewhere.
+    """Offers only the metadata of a batch, to avoid sending bytes that the region already got elsewhere.
 
-    Large versions skip this, since they ask where to resume anyway, unless they failed before or involve a replacement.
+    This step is skipped for large versions, because their transfer begins by asking where to resume. It is not skipped
+    if one of them has failed before, or resolves a conflict with a replacement version.
     """
     if large and not any(queued.reason or entry.register.replacement is not None for queued, entry in batch):
         return [WANTED] * len(batch)

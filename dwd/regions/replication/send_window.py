@@ -39,13 +39,19 @@ A block may need two round trips to pass TCP and gRPC flow control, so the windo
 2.
 """
 BLOCK_TIME_GAIN = 2
-"""The window grows until its own queue makes a block take this many times longer."""
+"""The window as a multiple of the bytes that the link delivers during one block's transfer without queuing.
+
+The window therefore grows until its own queue makes a block take this many times longer.
+"""
 SLOW_BLOCK_SECONDS = 10.0
-"""A block that takes longer shows a slow line, where more blocks would only queue."""
+"""The transfer time of a block from which the link counts as slow. More blocks in flight would then only queue."""
 TIMED_BYTES_MIN = 2 * MIB
 """The minimum size of a request whose duration is used to estimate the transfer time of a block."""
 STORAGE_SECONDS = 0.1
-"""The time that is allowed for reading a block here and writing it there. It adds to the delay."""
+"""The time allowed for reading a block in this region and writing it in the other one.
+
+It is added to the round-trip time when the window is sized.
+"""
 RATE_SECONDS, ROUND_TRIP_SECONDS = 2.0, 10.0
 """The lifetimes of the rate and round-trip estimates. After that, even a worse sample replaces the estimate."""
 DELAY_SECONDS_MAX = 2.0
@@ -69,7 +75,10 @@ class Reservation:
 
 
 class SendWindow:
-    """The window for all buckets and shards that a node sends to one region. Callers limit the number of waiters."""
+    """Limits the unacknowledged bytes that a node sends to one region, across all buckets and shards.
+
+    Callers must limit the number of waiting requests themselves.
+    """
 
     def __init__(self) -> None:
         self._waiting: dict[Hashable, deque[Reservation]] = {}
@@ -142,10 +151,10 @@ class SendWindow:
         self._rate, self._block_seconds, self._round_trip_expires = 0.0, 0.0, -math.inf
 
     def _record_block_time(self, seconds: float, bytes_in_flight: int) -> None:
-        """Corrects the estimated transfer time of a block at the minimum window size, if this sample contradicts it.
+        """Updates the estimate of how long a block takes to transfer when the window is at its minimum size.
 
-        That time is `seconds` if the connections are the bottleneck. If the link is the bottleneck, the time shrinks
-        with the window.
+        If the connections are the bottleneck, that time equals the measured `seconds`. If the link is the bottleneck,
+        it is shorter in proportion to the bytes in flight. An estimate outside these two bounds is corrected.
         """
         seconds_if_line_is_full = seconds * BYTES_MIN / bytes_in_flight
         estimate = min(max(self._block_seconds, seconds_if_line_is_full), seconds, DELAY_SECONDS_MAX)

@@ -51,22 +51,31 @@ LOOK_SECONDS = 0.1
 QUIET_SECONDS = 60.0
 """The polling interval for unchanged shards, whose tombstones still have to be collected."""
 ROOM_BYTES = 32 * MIB
-"""The bytes in flight to one region outside the send window: batches of changes, and reads by that region."""
+"""The memory limit, per region, for transfers that the send window does not cover.
+
+Those are batches of changes, and reads that the other region requests.
+"""
 DELEGATED_BYTES_MAX = 64 * MIB
-"""Bytes that this node sends for other nodes at a time."""
+"""The maximum number of bytes that this node has in flight on behalf of other nodes."""
 TURN_SECONDS = 30.0
 CONTENDED_TURN_SECONDS = {SendQueue.FEED: 0.0, SendQueue.SMALL: 1.0, SendQueue.LARGE: 5.0}
-"""How long a turn may start new work. The shorter times apply while other buckets are waiting."""
-PAUSED_SECONDS = 2.0
-"""If `work` is not called for this long, running send tasks start no new work.
+"""The length of the time slice (turn) in which a send task may start new work.
 
-If an operator has paused the worker, they also stop sending blocks.
+CONTENDED_TURN_SECONDS replaces TURN_SECONDS while other buckets are waiting.
+"""
+PAUSED_SECONDS = 2.0
+"""How long after the last call of `work` the running send tasks stop starting new work.
+
+If an operator has paused the worker, they then also stop sending blocks.
 """
 TURNS_MAX = 4
 """The maximum number of buckets sent concurrently, per region and queue."""
 BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX = 0.1, 5.0
 QUIET_FAILURES = 5
-"""The consecutive failures before a warning. A few are normal while a new bucket reaches the other regions."""
+"""The number of consecutive failures after which a warning is logged.
+
+A few failures are normal until a new bucket has reached the other regions.
+"""
 COUNT_SECONDS = 30.0
 """The longest that a newly fenced region stops sending while it counts its unreplicated changes."""
 
@@ -92,7 +101,7 @@ class _RouteState:
 
 
 class Sender:
-    """The replication `Worker`. Calling `wake` makes its runner call `work` soon."""
+    """The `Worker` that sends changes to other regions. `wake` is a callback that schedules `work` to run soon."""
 
     name = "geo.send"
     idle_seconds = LOOK_SECONDS

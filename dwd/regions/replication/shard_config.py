@@ -28,7 +28,7 @@ TOMBSTONE_MS_MIN = 7 * DAY_MS
 """How long fully replicated tombstones are kept, for late messages and regions that restart with stale disks."""
 COLLECT_EVERY_MS = 60_000
 DROP_COPIES = "bucket.leave"
-"""The kind of the job in `dwd.regions.replication.drop_copies`."""
+"""The name of the job kind that drops a bucket's local copies (`dwd.regions.replication.drop_copies`)."""
 
 
 def try_get_replication(view: ControlView, bucket: str) -> Replication | None:

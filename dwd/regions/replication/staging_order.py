@@ -1,4 +1,4 @@
-"""Holds back the commit of a block that has overtaken an earlier block of its version.
+"""Delays the commit of a received block until the earlier blocks of its version are committed.
 
 A shard stages blocks only in order, but any node may receive any block. So a node writes the block to its devices at
 once, and then watches the shard. The shard checks the order again, so a wrong decision here only repeats a block.

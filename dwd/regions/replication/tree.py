@@ -99,7 +99,10 @@ class Trees:
         links.serve(SendAgain, self.send_again)
 
     async def nodes(self, bucket: str, identity: int, branches: tuple[int, ...] = ()) -> tuple[TreeNode, ...]:
-        """Returns the leaves of the given branches, or all branch nodes if none is given."""
+        """Reads nodes of the bucket's Merkle tree, summed over its shards.
+
+        Returns the leaves under the given `branches`, or all branch nodes if `branches` is empty.
+        """
         self._validate_request(bucket, identity, fits=len(branches) <= FANOUT)
         query, deadline = SumTree(bucket=bucket, identity=identity, branches=branches), self._new_deadline()
         total: tuple[TreeNode, ...] = ()
@@ -167,7 +170,7 @@ class Trees:
 
 
 def root_of(branches: Sequence[TreeNode]) -> TreeNode:
-    """Returns the sum of the branches, which is all zeros for an empty bucket."""
+    """Returns the Merkle root, which is the sum of the branches. It is all zeros for an empty bucket."""
     return sum_nodes([(0, b"", 0), *((0, node.digest, node.versions) for node in branches)])[0]
 
 

@@ -27,7 +27,7 @@ LIST_SECONDS = 2.0
 
 @frozen
 class AskUploads(Ask[UploadsAnswer]):
-    """Asks for a page of the uploads that began in a region. Their data keys stay there."""
+    """Asks a region for a page of the multipart uploads that began there. The reply omits their data keys."""
 
     bulk: ClassVar[bool] = True
     identity: int
@@ -35,7 +35,7 @@ class AskUploads(Ask[UploadsAnswer]):
 
 
 class UploadLister:
-    """Implements `Uploads` by sending and serving `AskUploads` requests."""
+    """Lists multipart uploads across regions, and reports this region's uploads to the others. Implements `Uploads`."""
 
     def __init__(self, *, meta: MetaClient, links: Links, clock: Clock) -> None:
         self._meta, self._links, self._clock = meta, links, clock
@@ -69,7 +69,10 @@ class UploadLister:
     async def _fetch_page(
         self, federation: Federation, home: Region, query: ListUploads, deadline: float
     ) -> UploadsAnswer:
-        """Fetches a page of a region's uploads. Skips IDs without a region, as their requests cannot be forwarded."""
+        """Fetches a page of the uploads that began in the region `home`.
+
+        Uploads whose ID names no region are skipped, because requests for them cannot be forwarded.
+        """
         identity = self._meta.view.shared_bucket_id(query.bucket)
         while True:
             page = await self._links.ask(home, AskUploads(identity=identity, query=query), deadline=deadline)
@@ -88,7 +91,10 @@ class UploadLister:
 
 
 def _merge_pages(pages: Sequence[UploadsAnswer], limit: int) -> UploadsAnswer:
-    """Merges the pages into one, which ends no later than any truncated page."""
+    """Merges the regions' pages into one.
+
+    The result stops at the earliest end of a truncated page, because later entries of that region are unknown.
+    """
     ends = [max(keys) for page in pages if page.truncated and (keys := _sort_keys(page))]
     ordered = sorted({key for page in pages for key in _sort_keys(page)})
     shown = (ordered[: ordered.index(min(ends)) + 1] if ends else ordered)[:limit]

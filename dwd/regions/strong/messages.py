@@ -13,7 +13,10 @@ from dwd.regions.membership.ports import Ask
 
 @frozen
 class VoterReply:
-    """Whether the voter granted the request. `vote` is complete after a promise, and otherwise has only `promised`."""
+    """A voter's reply to a Paxos request.
+
+    After a promise, `vote` holds the voter's whole state for the key. Otherwise, only its `promised` field is set.
+    """
 
     granted: bool
     vote: KeyVote = field(default_factory=KeyVote)
@@ -53,7 +56,10 @@ class AskNews(Ask[NewsPage]):
 
 @frozen
 class PactReadiness:
-    """What keeps a region from advancing or taking part in a strong config. `obstacle` is empty if it is ready."""
+    """A region's reply on whether it is ready to vote for a strong bucket, or to advance that bucket's config.
+
+    `obstacle` says why it is not ready, and is empty if it is.
+    """
 
     obstacle: str
 
@@ -71,7 +77,10 @@ class AskPactReadiness(Ask[PactReadiness]):
 
 @frozen
 class AskMemory(Ask[PactReadiness]):
-    """Asks whether a region still has to relearn its votes. `without` lists voters that an operator lets it skip."""
+    """Asks whether a region still has to recover its Paxos votes from the other voters.
+
+    `without` lists the voters that an operator allows the region to skip.
+    """
 
     bucket: str
     era: int
@@ -88,6 +97,6 @@ class AskToRecount(Ask[VoterReply]):
 
 @frozen
 class AskVotes(Ask[VotesPage]):
-    """Asks for a page of a voter's Paxos state from all shards, even while it is relearning."""
+    """Asks for a page of a voter's Paxos state from all shards. A voter answers even while it recovers lost votes."""
 
     query: ListVotes

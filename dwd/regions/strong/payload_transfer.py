@@ -26,7 +26,7 @@ from dwd.runtime.concurrency import first_error
 
 HEAD_START_SECONDS = 2.0
 WATCH_SECONDS = 1.0
-"""The interval of liveness checks during a transfer, which may legitimately take long."""
+"""How often a transfer checks that the other region still answers. A healthy transfer may take a long time."""
 DEFERRED_PAUSES = (0.05, 0.2, 0.5, 1.0, 2.0, 4.0)
 """The retry delays in seconds. A transfer is deferred while the feed or another request is sending the same bytes."""
 

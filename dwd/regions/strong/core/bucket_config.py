@@ -11,7 +11,10 @@ from dwd.base.strong_buckets import COPIES, PACTS_MAX, Pact, PactState, strong_c
 
 
 def build_config(charter: FederationConfig, bucket: str, identity: int, settings: Replication) -> Pact:
-    """Returns the strong config for the next revision. A witness votes only to make the number of voters odd."""
+    """Builds the config that makes a bucket strongly consistent in the next revision of the federation config.
+
+    A witness region becomes a voter only if that makes the number of voters odd.
+    """
     holders = tuple(region.number for region in charter.members() if settings.is_stored_in(region))
     witnesses = tuple(region.number for region in charter.members() if region.witness)
     tiebreaker = witnesses[: 1 - len(holders) % 2]
@@ -51,7 +54,10 @@ def close_config(charter: FederationConfig, *, bucket: str, identity: int) -> Fe
 
 
 def advance_config(charter: FederationConfig, *, pact: Pact) -> FederationConfig:
-    """Activates an opening config, or removes a closing one, unless it has changed. All regions must be ready."""
+    """Moves a strong bucket's config to its next state: an opening one becomes active, and a closing one is removed.
+
+    Does nothing if the config no longer equals `pact`. All regions must be ready for the new state.
+    """
     return _with_state(charter, pact, PactState.ACTIVE if pact.state is PactState.OPENING else None)
 
 

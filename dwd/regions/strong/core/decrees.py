@@ -51,16 +51,20 @@ def newest(majority: Sequence[KeyVote]) -> KeyVote:
 
 
 def is_chosen(majority: Sequence[KeyVote]) -> bool:
-    """Returns whether the votes prove that their newest value is chosen.
+    """Returns whether a majority's votes prove that their newest value is chosen.
 
-    A value accepted below its voter's promise proves nothing, because it may have been relearned after that promise.
+    A vote whose accepted ballot is below its promised ballot proves nothing. The voter may have recovered that value
+    from other voters after it made the promise.
     """
     top = newest(majority)
     return top.chosen == top.accepted or all(vote.promised == vote.accepted == top.accepted for vote in majority)
 
 
 def amended(decree: Decree, motion: Motion) -> Decree:
-    """Returns the value after deciding the proposal. A rejection is recorded too, so the draft can be discarded."""
+    """Returns the key's Paxos value with the proposal's outcome applied.
+
+    A rejection is recorded in the value too, so that the pending write can be discarded.
+    """
     if decree.is_decided_or_expired(motion.draft):
         return decree
     outcome = evaluate_proposal(decree, motion)
