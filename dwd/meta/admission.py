@@ -1,4 +1,4 @@
-"""Keeps commands that no replica could apply out of the log."""
+"""Rejects invalid commands before they enter a Raft log, where no replica could apply them."""
 
 from __future__ import annotations
 

@@ -14,7 +14,10 @@ from dwd.meta.core.shard.rows import ShardCounts
 
 
 class BlockCatalogue(Protocol):
-    """Reads block rows in pages, like the queries of the same names, and updates them by compare-and-swap."""
+    """The interface through which repair and garbage collection read and update block rows.
+
+    Reads return pages, like the shard queries of the same names. Updates use compare-and-swap.
+    """
 
     def groups(self) -> tuple[GroupId, ...]:
         """Returns the shards that this node leads now. Other nodes handle the rest."""
@@ -55,7 +58,7 @@ class BlockCatalogue(Protocol):
     async def update_blocks(self, group: GroupId, updates: tuple[UpdateBlock, ...], *, deadline: float) -> int:
         """Applies updates in order until one is rejected, and returns how many succeeded.
 
-        A shard whose version lacks this command applies none.
+        Returns 0 if the shard's active version does not support batched updates.
         """
         ...
 

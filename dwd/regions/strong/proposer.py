@@ -30,7 +30,10 @@ from dwd.runtime.observability.metrics import Audience, counter
 
 RIVAL_PAUSE_SECONDS_MAX = 2.0
 TELLING_MAX = 256
-"""The maximum number of announcements in flight. Other regions discover further chosen values by themselves."""
+"""The maximum number of chosen values that this node announces at the same time.
+
+Values beyond the limit are not announced. Other regions discover them by themselves.
+"""
 
 _ROUNDS = counter(
     "dwd.geo.strong.rounds",

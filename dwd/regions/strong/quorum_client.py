@@ -33,9 +33,10 @@ class QuorumClient:
     def __init__(self, *, meta: MetaClient, links: Links, clock: Clock) -> None:
         self._meta, self._view, self._links, self._clock = meta, meta.view, links, clock
         self._recounts: dict[int, int] = {}
-        """The log index of the last known request to recount votes, keyed by the strong config's epoch.
+        """The log index of the last known request to restart vote counts, for each strong bucket.
 
-        A config has an entry only once this region has the bucket's initial data.
+        The key is the epoch of the bucket's config. A bucket has an entry only once this region has the objects from
+        before the bucket became strong.
         """
         self._handlers: dict[type[Any], Callable[[Region, Any], Awaitable[Any]]] = {}
         self._answered_at: dict[int, float] = {}

@@ -26,13 +26,13 @@ from dwd.runtime.concurrency import for_each_concurrent
 
 KEYS_AT_ONCE = 8
 AWAY_KEYS_MAX = 64
-"""A listing gives up after so many keys whose bytes cannot be fetched."""
+"""The number of keys with unreachable data that a listing tolerates before it fails."""
 
 _log = structlog.get_logger("dwd.strong")
 
 
 class StrongReader:
-    """Implements `StrongReads`."""
+    """Brings local keys of strong buckets up to date before they are read. Implements `StrongReads`."""
 
     def __init__(
         self, *, meta: MetaClient, quorums: QuorumClient, proposer: Proposer, payloads: PayloadTransfer
@@ -104,7 +104,10 @@ class StrongReader:
         return changes[-1].key if len(changes) == NEWS_MAX else "", not remaining.news
 
     async def _has_not_begun(self, pact: Pact) -> bool:
-        """Returns whether enabling strong consistency still waits for this region, and so is active nowhere."""
+        """Returns whether strong consistency is still being enabled and is waiting for this region.
+
+        In that case, no region has activated it yet.
+        """
         return pact.state is PactState.OPENING and not await self._quorums.has_initial_data(pact)
 
     async def _find_unapplied(self, pact: Pact, news: Sequence[KeyNews], deadline: float) -> list[KeyNews]:

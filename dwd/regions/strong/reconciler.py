@@ -1,4 +1,7 @@
-"""The worker that finishes what requests to strong buckets left undone. No client guarantee depends on it."""
+"""The worker that completes or cleans up unfinished requests to strong buckets.
+
+No guarantee to clients depends on this worker.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,10 @@ from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.worker import Progress
 
 DRAFT_MS_MAX = 6 * 3_600_000
-"""An undecided draft is withdrawn after this long. That takes a vote, so a wrong clock can only fail a write."""
+"""The age at which a pending write that Paxos has not decided is withdrawn.
+
+The withdrawal also goes through Paxos, so a wrong clock can at worst make a write fail.
+"""
 CHORE_SECONDS = 60.0
 CHORES_AT_ONCE = 8
 

@@ -1,4 +1,4 @@
-"""Turns `strong` on and off. The federation config records the progress, so any node can continue.
+"""Turns a bucket's strong consistency on and off. The federation config records the progress, so any node can continue.
 
 Invariants:
 * a strong config becomes active only after every shard of every region refuses plain writes, and all earlier ones have
@@ -89,7 +89,10 @@ class Switch:
         )
 
     async def finish(self, bucket: str, *, patience_seconds: float, deadline: float) -> str:
-        """Advances the bucket's strong config until it is active or over. Returns what still blocks it, if anything."""
+        """Continues enabling or disabling a bucket's strong consistency, retrying for up to `patience_seconds`.
+
+        Returns what still blocks the change, or an empty string once it is complete.
+        """
         limit = self._clock.monotonic() + patience_seconds
         while (pact := self._meta.view.pact(bucket)) and pact.state is not PactState.ACTIVE:
             if obstacle := await self.advance(pact, deadline=deadline):
@@ -136,12 +139,18 @@ class Switch:
         return await self._collect_blockers(request, voters, self._clock.monotonic() + ROLL_CALL_SECONDS)
 
     async def verify_initial_data(self, pact: Pact, *, deadline: float) -> None:
-        """Lets a region whose disks predate the strong config serve again, once its objects match the others'."""
+        """Checks a region whose disks date from before the bucket became strongly consistent.
+
+        The region may serve the bucket again once its objects match those of the other regions.
+        """
         if not await self._quorums.has_initial_data(pact):
             await self._check_replicated(self._quorums.federation(), pact, deadline)
 
     async def sync_strong_configs(self, peer: Region) -> None:
-        """Applies the peer's strong configs to every shard. A majority confirms those that are still opening."""
+        """Learns the peer's configs of strong buckets, and applies them to every local shard.
+
+        If strong consistency is still being enabled for a bucket, a majority of regions first confirms the config.
+        """
         quorums = self._quorums
         await self._paxos.exchange_config(peer, quorums.federation().charter, deadline=quorums.new_deadline())
         if any(config.state is PactState.OPENING for config in quorums.federation().charter.pacts):
@@ -207,9 +216,10 @@ class Switch:
         return await self._check_trees_equal(pact) if federation.own.number in pact.holders else ""
 
     async def _check_trees_equal(self, pact: Pact) -> str:
-        """Compares Merkle trees and resends what is missing. Returns the reason if they differ.
+        """Compares the bucket's Merkle tree with those of its other regions, and queues missing versions for resending.
 
-        The feeds alone do not show what a region lost after acknowledging it.
+        Returns a description if the trees differ, or an empty string. An empty replication backlog is not enough,
+        because it does not show what a region lost after acknowledging it.
         """
         clock, trees = self._clock, Trees(self._meta, self._clock)
         for peer in self._quorums.other_holders(pact):

@@ -2,7 +2,7 @@
 
 Quotas also limit these rows. Otherwise a user could fill the voters' disks without exceeding a quota.
 
-Hazard: the count follows the writes, so a bucket exceeds its limit by what is deleted during one pass.
+Hazard: the count lags, so a bucket can exceed its limit by the keys deleted during one pass.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _REMEDY = f"turn `strong` off and on again with `dwctl geo bucket`, or increase 
 
 @frozen
 class Counted:
-    """The result of the last pass over the votes of a strong config."""
+    """The number of Paxos rows for deleted keys that the last count found in one strong bucket."""
 
     rows: int = 0
 
@@ -57,7 +57,10 @@ class UnusedVotes:
         return PermissionDenied("meta.quota_exceeded", self._describe_count(pact), hint=_REMEDY)
 
     def warnings(self) -> Iterator[str]:
-        """Yields a line for each bucket that has used half of its limit, or of DEFAULT_ROWS without a limit."""
+        """Yields a warning for each strong bucket that has reached half of its limit on deleted keys.
+
+        For a bucket without a limit, the threshold is half of DEFAULT_ROWS.
+        """
         for pact in self._strong_configs():
             if 2 * self._read_row_count(pact) >= (self._limit(pact) or DEFAULT_ROWS):
                 yield f"{self._describe_count(pact)}: {_REMEDY}"

@@ -1,6 +1,6 @@
 """Keeps a region from voting while it may have lost votes, and recovers them from the other voters.
 
-Old disks look like good ones, so only a running process can know that nothing was lost.
+Outdated disks look like current ones. So a node cannot tell from its disks after a restart that no vote was lost.
 
 Invariants:
 * a node trusts its votes only if, since its start, it has relearned or a recovered local node has confirmed them;
@@ -35,7 +35,10 @@ from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.worker import Progress
 
 GRACE_SECONDS = 3.0
-"""How long requests wait, instead of failing, after a node has asked another to confirm its votes."""
+"""How long requests wait for this region's votes to be confirmed as intact, before they fail.
+
+The time starts when this node asks the other nodes for that confirmation.
+"""
 AGAIN_SECONDS = 0.1
 PACTS_AT_ONCE = 16
 
@@ -48,7 +51,7 @@ class _RecoveryState:
 
     sure: bool = False
     doubted: int = 0
-    """The log index at which this node asked another to confirm its votes."""
+    """The log index of this node's request that another node confirm that the region's votes are intact."""
     grace_until: float = 0.0
     recounting: set[RegionId] = field(default_factory=set)
     after: dict[RegionId, str] = field(default_factory=dict)
@@ -95,7 +98,7 @@ class VoteRecovery:
         return f"the region has restarted and must relearn its votes from all other voters{detail}"
 
     def allow_skipping(self, pact: Pact, regions: tuple[RegionId, ...]) -> None:
-        """Allows this process to relearn without the given regions if they do not answer."""
+        """Allows this process to recover its votes without the given regions, if they do not answer."""
         self._recalls[pact.era].excused.update(set(regions).intersection(pact.voters))
 
     async def work(self) -> Progress:

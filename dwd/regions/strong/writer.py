@@ -33,7 +33,7 @@ from dwd.regions.strong.unused_votes import UnusedVotes
 
 
 class StrongWriter:
-    """Implements `StrongWrites`."""
+    """Commits writes to strongly consistent buckets by Paxos among the regions. Implements `StrongWrites`."""
 
     def __init__(self, *, meta: MetaClient, proposer: Proposer, payloads: PayloadTransfer, unused: UnusedVotes) -> None:
         self._meta, self._proposer, self._payloads = meta, proposer, payloads
