@@ -80,7 +80,7 @@ class MetaClient:
         freshness: Freshness | None = None,
         check: Callable[[GroupId, Envelope], None] | None = None,
     ) -> None:
-        """Requires a running event loop. `check` may reject a command before it is sent."""
+        """Creates the client, which needs a running event loop. `check` may reject a command before it is sent."""
         self._rng = rng
         self._host = host
         self._databases = databases
@@ -168,7 +168,10 @@ class MetaClient:
         return await self._proposer.propose(group, Checkpoint(definition=DEFINITION), deadline=deadline)
 
     async def set_version(self, group: GroupId, version: int, *, deadline: float, by: str = "") -> Receipt:
-        """Raises the group's active version by one, to `version`. The migration history names `by` as the requester."""
+        """Increases the group's active version by one, to `version`.
+
+        The migration history records `by` as the requester.
+        """
         return await self._proposer.propose(group, SetVersion(version=version, by=by), deadline=deadline)
 
     async def migrate(
@@ -324,7 +327,7 @@ class MetaClient:
         return self._host.applied(group)
 
     async def counts(self, group: GroupId, *, deadline: float) -> ShardCounts:
-        """Returns a shard's counts. They are cached while the shard is led here and unchanged."""
+        """Returns a shard's counts. They are cached as long as this node leads the shard and the shard is unchanged."""
         position = self.position(group) if self.leads(group) else ZERO_INDEX
         cached = self._counts.get(group)
         if cached is not None and cached[0] == position and position:

@@ -1,6 +1,6 @@
 """Converts between the dataclasses of dwd.meta.core and their protobuf messages, with one `Plan` per type.
 
-A dataclass and its message have the same name and the same field names. A plan is built on first use and rejects any
+A dataclass and its message have the same name and the same field names. A plan is built at first use and rejects any
 mismatch. A test builds all plans. NewTypes are plain on the wire, tuples are repeated fields, and `X | None` is an
 optional field.
 """
@@ -178,7 +178,10 @@ _plans: dict[type[Any], Plan] = {}
 
 
 def plan_of(kind: type[Any]) -> Plan:
-    """Returns a type's cached plan. Raises InvariantViolation if its message is missing or has different fields."""
+    """Returns the cached `Plan` that converts a dataclass to and from its protobuf message.
+
+    Raises InvariantViolation if the message is missing or has different fields.
+    """
     plan = _plans.get(kind)
     if plan is None:
         messages = [getattr(module, kind.__name__) for module in _MESSAGES if hasattr(module, kind.__name__)]

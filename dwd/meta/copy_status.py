@@ -1,4 +1,4 @@
-"""Reports how far the metadata copy on this node's devices is behind (`dwd.node.metadata_copy`)."""
+"""Reports how outdated the copy of the metadata on this node's devices is (`dwd.node.metadata_copy`)."""
 
 from __future__ import annotations
 

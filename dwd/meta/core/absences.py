@@ -1,6 +1,7 @@
-"""Node absences declared by operators: maintenance, failover, or exclusion from leadership.
+"""Stores node absences. An absence is an operator's notice that a node is in maintenance, is failed over, or must not
+lead any group.
 
-Each announcement is a row among the settings of the control group, so every node reads it from memory:
+Each absence is a row among the settings of the control group, so every node reads it from memory:
 
     absence.KIND.NODE   {"seconds": 1800, "closed": false, "job": 0, "by": "ann", "reason": "", "asked_ms": ...}
 

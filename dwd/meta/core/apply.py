@@ -47,9 +47,10 @@ _VERSION_COMMANDS = (SetVersion, LowerVersion, MigrateRows)
 
 @frozen
 class RegisterSession:
-    """The first command of a session.
+    """Registers a client session with a group. It must be the session's first command.
 
-    Its envelope's `sequence` and `lowest` hold a log index that was applied when the session ID was chosen, or 0.
+    Its envelope's `sequence` and `lowest` are not sequence numbers. They hold a log index that had been applied when
+    the session ID was chosen, or 0.
     """
 
 
@@ -62,9 +63,12 @@ class Checkpoint:
 
 Command = ControlCommand | ShardCommand | TrailCommand | RegisterSession | Checkpoint | SetVersion | MigrationCommand
 Upgraded = Callable[[int], None]
-"""Called with the new active version after the tables have been migrated."""
+"""A callback that receives the new active version after the tables have been migrated."""
 Record = Callable[[int], None]
-"""Called with a checkpoint's definition after all rows have been flushed and can be hashed."""
+"""A callback that hashes the state for a checkpoint, after all rows have been flushed.
+
+It receives `Checkpoint.definition`, which selects how the state is hashed.
+"""
 
 
 @frozen
@@ -176,7 +180,10 @@ class ShardCommands:
 
 
 class AuditCommands:
-    """Applies the audit log's commands. No job sends them, and each writes all of its changes at once."""
+    """Applies the audit log's commands.
+
+    No job sends them, so there is no job lease to check. Each writes its changes at once, so there is nothing to flush.
+    """
 
     def __init__(self, tx: Tx) -> None:
         self._tx = tx

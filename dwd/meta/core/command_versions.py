@@ -1,4 +1,5 @@
-"""The group version that each command needs. A binary stops applying the log at a command that it does not know.
+"""Declares which group version each command needs. This matters because a binary stops applying the log when it meets a
+command that it does not know.
 
 A group reaches a version only when every node's binary knows that version and its commands. So proposers send
 nothing that a member might not know, and the group refuses commands whose tables it does not have yet.

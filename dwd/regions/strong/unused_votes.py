@@ -51,7 +51,7 @@ class UnusedVotes:
         self._passes: dict[int, _Pass] = {}
 
     def limit_error(self, pact: Pact) -> PermissionDenied | None:
-        """Returns the error for a new key, if the bucket has reached its limit."""
+        """Returns the error for a new key if the bucket has reached its limit on deleted keys, or else None."""
         if not 0 < self._limit(pact) <= self._read_row_count(pact):
             return None
         return PermissionDenied("meta.quota_exceeded", self._describe_count(pact), hint=_REMEDY)

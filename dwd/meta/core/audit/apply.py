@@ -24,7 +24,10 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import INTEGER_MAX, At, Tx
 
 SPAN_RECORDS = 256
-"""A span, the unit of the search index, accepts no further chunk once it has this many records."""
+"""The number of records at which a span is full and accepts no further chunk.
+
+A span is a run of records that share one entry in the search index.
+"""
 TRIMMED_SPANS = 16
 """The most spans that one command deletes."""
 STREAMS_MAX = 16_384
@@ -95,7 +98,7 @@ class _Chain:
         span.terms += b"".join([term for term in terms if term not in span.terms])
 
     def cut(self) -> None:
-        """Creates a Merkle root over the records that have none, if there are any."""
+        """Creates a Merkle root over the records that no root covers yet. Does nothing if there are no such records."""
         row, number = self.row, count_roots(self._tx) + 1
         if row.last == row.cut:
             return

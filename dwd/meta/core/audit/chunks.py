@@ -19,7 +19,10 @@ from dwd.base.units import KIB
 
 CHUNK_RECORDS = 32
 CHUNK_BYTES = 32 * KIB
-"""A chunk ends at either limit. Reading one record requires hashing its whole chunk."""
+"""The record count and the size at which a chunk of audit records ends, whichever is reached first.
+
+Chunks are small because reading one record requires hashing its whole chunk.
+"""
 INDEXED = tuple(
     TEXT_FIELDS.index(name)
     for name in ("kind", "outcome", "action", "user", "credential", "address", "bucket", "request_id")

@@ -34,7 +34,10 @@ class AppendActs:
 
 @frozen
 class CutRoot:
-    """Creates an unsigned Merkle root over all uncovered records, unless the record `through` is already covered."""
+    """Creates an unsigned Merkle root over all records that no root covers yet.
+
+    Does nothing if a root already covers the record numbered `through`.
+    """
 
     through: int
 
@@ -53,9 +56,9 @@ class SignRoot:
 
 @frozen
 class TrimTrail:
-    """Deletes a batch of the records up to the end of a signed root. The receipt has `more` set if any remain.
+    """Deletes a batch of the oldest records, at most up to the last record that the signed Merkle root covers.
 
-    Fails with InvalidArgument audit.no_such_root.
+    The receipt has `more` set if further records remain to be deleted. Fails with InvalidArgument audit.no_such_root.
     """
 
     root: int

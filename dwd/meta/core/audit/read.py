@@ -25,7 +25,7 @@ LONG = (SelectRecords, ListRoots)
 """The slow queries, which run off the event loop."""
 SELECTED_MAX = 4_096
 SELECTED_BYTES = 2 * MIB
-"""A selection ends with the record that reaches either limit."""
+"""The limits on the records and bytes that one query returns. The record that reaches a limit is the last one."""
 RANGE_MAX = 1 << 24
 SPANS_READ_MAX = 256
 """The most records that one query searches, and the most spans (search index units) that it reads."""
@@ -180,7 +180,10 @@ class _Selector:
 
 
 def _verify_chunk(reader: Reader, trail: AuditLogRow, chunk: Row) -> tuple[list[bytes], list[bytes]]:
-    """Returns a chunk's events, and the hashes of the preceding record and of its own records. Raises Corrupt."""
+    """Verifies a chunk against the hash chain, and returns its events and hashes. Raises Corrupt.
+
+    The hashes start with that of the record before the chunk, followed by one for each record in the chunk.
+    """
     first, stamp, node, digest, joined = chunk
     if min(first, stamp, node) < 0:
         raise _build_chain_error(first)
