@@ -23,7 +23,10 @@ VERSION = 6
 """The first version of the control group that has API tokens."""
 TOKENS_MAX = 10_000
 SINGLE_SIGN_ON = "oidc/"
-"""The prefix of `created_by` for tokens issued by single sign-on. The provider and the subject follow."""
+"""The prefix of `created_by` for tokens issued by single sign-on.
+
+The rest of that field names the identity provider and the subject who signed in.
+"""
 SIGN_ON_RECORDS = "operator.sign_on"
 """The kind of record that says who may sign in through a provider."""
 SCOPES_MAX = 32
@@ -121,7 +124,7 @@ def delete_tokens_of(control: Control, user: str) -> None:
 
 
 def end_sign_on(control: Control, provider: str) -> None:
-    """Revokes the tokens of everybody who signed in through a provider, and lets nobody else sign in."""
+    """Disables single sign-on through a provider, and revokes all tokens that were issued through it."""
     prefix = f"{SINGLE_SIGN_ON}{provider}/"
     control.tx.run("UPDATE api_tokens SET standing = ? WHERE instr(created_by, ?) = 1", (Standing.DISABLED, prefix))
     control.tx.run("DELETE FROM records WHERE path = ?", (f"{SIGN_ON_RECORDS}/{provider}",))

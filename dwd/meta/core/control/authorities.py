@@ -1,4 +1,5 @@
-"""Stores the extra certificate authorities of a CA rotation: the staged new one, and old ones still trusted.
+"""Stores the certificate authorities (CAs) that are trusted but do not sign. During a CA rotation, these are the staged
+new CA and the old CAs.
 
 The signing CA is in the cluster's row. The keyring is not rotated while a new CA is staged, so that CA's key stays
 encrypted with the current version. The keys of old CAs are not kept.

@@ -1,4 +1,7 @@
-"""Applies the commands that create, configure and delete buckets. A deletion begins, then is canceled or finished."""
+"""Applies the commands that create, configure and delete buckets.
+
+Deleting a bucket takes two commands: one begins the deletion, and another cancels or finishes it.
+"""
 
 from __future__ import annotations
 

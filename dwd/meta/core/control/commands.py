@@ -65,7 +65,10 @@ class AddNode:
     sealing_key: bytes
     sealed_keyring: bytes
     keyring_version: int = 0
-    """The active version in `sealed_keyring`. It must be the current one, or the error is Busy meta.keyring_stale."""
+    """The active key version in `sealed_keyring`.
+
+    The command fails with Busy meta.keyring_stale unless this is the cluster's current version.
+    """
 
 
 @frozen
@@ -193,7 +196,8 @@ class ApplyLayout:
 
 @frozen
 class RetireLayouts:
-    """Retires the layouts before `below`, once every shard is fenced and reports no blocks in them.
+    """Retires the layouts with an epoch lower than `below`. Every shard must already reject new blocks in those
+    layouts, and report that it has none left.
 
     The newest layout is never retired, and the newest retired one is kept for rollback. Receipt.count is the number
     retired.
@@ -254,7 +258,8 @@ class SetBucketPolicy:
 
 @frozen
 class BeginDeleteBucket:
-    """Marks a bucket as DELETING under a new epoch (Receipt.count), with which the caller then seals the shards.
+    """Marks a bucket as DELETING under a new epoch (Receipt.count). The caller then uses that epoch to block writes in
+    the bucket's shards.
 
     A bucket that is already DELETING keeps its epoch. Refused: NotFound; Conflict if `epoch` is given and the bucket is
     not DELETING under it.
@@ -326,7 +331,8 @@ class SetAccessKeyState:
 
 @frozen
 class ChangeIam:
-    """Creates `key` and applies the edits in order, atomically, so that a key never exists without its limits.
+    """Creates the access key `key`, if given, and applies the IAM edits in order. Both happen atomically, so that a key
+    never exists without its restrictions.
 
     Refused: NotFound iam.not_found; AlreadyExists iam.exists; Conflict iam.in_use; Busy iam.limit; as CreateAccessKey.
     """
@@ -401,9 +407,10 @@ class SetBucketDocument:
     document: bytes
     fenced: bool = False
     replaces: bytes | None = None
-    """The required current document; a mismatch gives Conflict meta.document_changed.
+    """The document that must currently be stored, for compare-and-swap.
 
-    It is set only from version 17 on, because earlier daemons ignore it.
+    A mismatch gives Conflict meta.document_changed. The field is set only from group version 17 on, because earlier
+    daemons ignore it.
     """
 
 
@@ -416,7 +423,7 @@ REPLACES_VERSION = 19
 
 
 class Holder(IntEnum):
-    """The owner of a quota."""
+    """Whether a quota applies to a bucket or to a user."""
 
     BUCKET = 0
     USER = 1
@@ -444,7 +451,10 @@ class SetQuota:
     all_regions: bool = False
     """Whether to set the federation-wide quota, which applies in addition to this region's."""
     replaces: Quota | None = None
-    """The required current quota, from REPLACES_VERSION on. A mismatch gives Conflict meta.quota_changed."""
+    """The quota that must currently be stored, for compare-and-swap.
+
+    A mismatch gives Conflict meta.quota_changed. The field is supported from REPLACES_VERSION on.
+    """
 
 
 QuotaCommand = SetQuota
@@ -673,9 +683,10 @@ SHARD_BUSY = "shard.busy"
 
 @frozen
 class BeginResharding:
-    """Reserves one shard to split at `cut`, or two neighbors to merge, and allocates the new shards' group IDs.
+    """Begins a split of one shard at the key `cut`, or a merge of two neighboring shards.
 
-    Repeatable for one job. Receipt.count names the resharding. Refused: Conflict SHARD_BUSY, NotFound shard.unknown,
+    It reserves those shards and allocates group IDs for the new ones. The same job may repeat the command.
+    Receipt.count is the ID of the split or merge. Refused: Conflict SHARD_BUSY, NotFound shard.unknown,
     InvalidArgument.
     """
 
@@ -709,7 +720,10 @@ class PublishResharding:
 
 @frozen
 class EndResharding:
-    """Deletes the record of a split or merge, after it was published or its first old shard aborted it."""
+    """Deletes the record of a split or merge that has ended.
+
+    It has ended once the new shards are in the shard map, or the first of the old shards has aborted it.
+    """
 
     resharding: int
 
@@ -767,7 +781,10 @@ class ReportJob:
 
 @frozen
 class FinishJob:
-    """Ends a job as DONE, FAILED, or CANCELLED after its work was undone. Refused: Conflict job.fenced."""
+    """Ends a job as DONE, FAILED or CANCELLED.
+
+    CANCELLED is sent only after the job's work has been undone. Refused: Conflict job.fenced.
+    """
 
     job: JobId
     epoch: int

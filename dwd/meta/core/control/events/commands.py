@@ -42,7 +42,7 @@ class RecordEvent:
     text: str
     """One sentence without a full stop."""
     about: tuple[str, ...] = ()
-    """Subjects, as `dwd.base.subjects` names them."""
+    """The resources that the event concerns, such as nodes or buckets, in the format of `dwd.base.subjects`."""
     severity: Severity = Severity.INFO
     causes: tuple[Cause, ...] = ()
     """The possible causes. The first match is used; if none matches, the cause is the job that sent the command."""
@@ -71,7 +71,10 @@ class EventRow:
 
 @frozen
 class EventsAnswer:
-    """A page of events in order. `oldest` and `newest` bound the whole history, and are 0 if it is empty."""
+    """A page of events, in order.
+
+    `oldest` and `newest` are the first and last event numbers of the whole history. Both are 0 if it is empty.
+    """
 
     events: tuple[EventRow, ...] = ()
     more: bool = False

@@ -1,6 +1,6 @@
 """Derives the events for commands about layouts, settings, buckets and the shard map.
 
-Each public function is named after a command and yields that command's events. It does not apply the command.
+Each public function takes a command and yields that command's events. It does not apply the command.
 """
 
 from __future__ import annotations

@@ -21,7 +21,10 @@ from dwd.meta.core.tx import Reader
 
 DECISIONS = ("autopilot.decided", "shard.decided")
 DECISION_MS = 60_000
-"""If a job starts within this time of an automatic decision about the same subject, the decision is its cause."""
+"""How long after an automatic decision a job can start and still count as caused by it.
+
+The job and the decision must concern the same resource.
+"""
 VALUE_CHARACTERS_MAX = 48
 _NODES = frozenset({"node", "successor", "from", "to"})
 _SUBJECT_BUILDERS = {"bucket": subjects.bucket, "zone": subjects.zone}
