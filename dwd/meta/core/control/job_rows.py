@@ -27,7 +27,7 @@ class JobState(IntEnum):
 
 
 class JobWish(IntEnum):
-    """An operator's request to a live job."""
+    """An operator's request to pause, resume or cancel an unfinished job."""
 
     PAUSE = 0
     RESUME = 1
@@ -87,7 +87,7 @@ class JobRow:
     runner: NodeId
     """The node that holds the lease, or 0."""
     epoch: int
-    """Increases with each lease, pause and cancellation. Commands sent under an older epoch are refused."""
+    """A counter that increases with each lease, pause and cancellation. Commands with an older epoch are refused."""
     lease_until: int
     """The lease's expiry in Unix milliseconds, measured by log timestamps."""
     attempts: int

@@ -1,8 +1,8 @@
 """Stores named keys, and rotates the keyring that encrypts the cluster's secrets (boxes).
 
-After RotateKeyring, every secret in a command must use the new version. So once the old secrets are rewrapped, none can
-return, and RetireKeys is safe; it also checks again. Object data is protected by bucket keys and named keys, and is
-never rewritten.
+After RotateKeyring, every secret in a command must use the new keyring version. So once all stored secrets are
+re-encrypted, no secret with an old version can appear again. RetireKeys can then safely drop the old versions, and it
+checks the secrets once more. Object data is protected by bucket keys and named keys, and is never rewritten.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Derives the events for commands about nodes and devices.
 
-A function that is named after a command yields that command's events. It does not apply the command.
+A function that takes a command yields that command's events. It does not apply the command.
 """
 
 from __future__ import annotations
@@ -24,7 +24,10 @@ _STANDINGS = {
     NodeStanding.DRAINED: ("node.drained", "is drained"),
 }
 _ANNOUNCED = {AbsenceKind.MAINTENANCE: "maintenance.began", AbsenceKind.FAILOVER: "failover.began"}
-"""The event that counts as the cause if a node goes down during each kind of absence."""
+"""Maps each kind of announced absence to the event that begins it.
+
+If a node goes down during such an absence, that event is recorded as the cause.
+"""
 _STATES = {
     DeviceState.ACTIVE: ("device.recovered", "serves again", Severity.INFO),
     DeviceState.FAILED: ("device.failed", "failed", Severity.WARNING),
@@ -133,7 +136,7 @@ def return_device(reader: Reader, command: commands.ReturnDevice) -> Iterator[Re
 
 
 def _describe_device(reader: Reader, device: DeviceId, node: NodeId) -> tuple[str, tuple[str, str]]:
-    """Returns the device's display name, and the event subjects of the device and its node."""
+    """Returns the device's display name, and the labels by which events refer to the device and to its node."""
     name = node_name(reader, node)
     return f"Device {hex_id(device)[:8]} of {name}", (subjects.device(device), subjects.node(name))
 

@@ -30,7 +30,7 @@ def answer(reader: Reader, query: EventQuery) -> EventsAnswer | EventAnswer:
 
 
 def list_events(reader: Reader, query: ListEvents) -> EventsAnswer:
-    """Answers ListEvents."""
+    """Returns a page of the events that match the query. It is empty if the group has no event tables yet."""
     return _read_page(reader, query) if table.is_supported(reader) else EventsAnswer()
 
 

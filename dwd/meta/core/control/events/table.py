@@ -53,7 +53,7 @@ TRIMMED_ROWS_MAX = 2 * SUBJECTS_MAX
 This exceeds the rows that one event can add, but is small enough to delete quickly.
 """
 SEARCHED_MAX = 2_000
-"""The number of a subject's latest events that are searched for a cause."""
+"""How many of the latest events about a resource are searched for the cause of a new event."""
 _KIND = re.compile(r"[a-z][a-z0-9_]*(\.[a-z][a-z0-9_]*)*")
 _TABLES = (
     """
@@ -162,7 +162,7 @@ def kinds_parameters(kinds: tuple[str, ...]) -> list[Value]:
 
 
 def find(reader: Reader, cause: Cause, now_unix_ms: int = 0) -> int:
-    """Returns the number of the event that `cause` names, or 0."""
+    """Returns the number of the latest event that matches `cause`, or 0 if there is none."""
     latest = "event_subjects WHERE subject = ?" if cause.about else "events WHERE ? = ''"
     row = reader.row(
         f"SELECT event, unix_ms FROM events WHERE event IN (SELECT event FROM {latest} ORDER BY event DESC LIMIT ?)"

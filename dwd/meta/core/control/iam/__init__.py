@@ -1,1 +1,1 @@
-"""Identity and access management (IAM): policies, groups, roles, identity providers, and the limits of keys."""
+"""Identity and access management (IAM): policies, groups, roles, identity providers, and restricted access keys."""

@@ -1,4 +1,4 @@
-"""Applies ChangeIam."""
+"""Applies the command `ChangeIam`, which edits IAM entities such as policies, groups and roles."""
 
 from __future__ import annotations
 

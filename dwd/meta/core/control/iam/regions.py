@@ -61,7 +61,7 @@ def build_field_changes(
 
 
 def share(control: Control, kind: Entity, name: str, at: At, only: Iterable[str] | None = None) -> None:
-    """Records a local change for replication to other regions."""
+    """Copies a local change of an IAM entity into the record that is replicated to other regions."""
     account, changes = find_account(control.tx, kind, name), build_field_changes(control.tx, kind, name, only)
     if kind.has_own_table:
         changes |= disabled_field(control.tx, kind, name, disabled=is_disabled(control.tx, account.notes))

@@ -43,7 +43,10 @@ _REQUIRE_EMPTY = (
     "INSERT INTO iam_rows SELECT count(*) FROM iam",
     "DROP TABLE iam_rows",
 )
-"""Blocks a downgrade while IAM rows exist. An earlier version would give a limited key all its user's rights."""
+"""SQL statements that fail if any IAM row exists, and thereby block a downgrade.
+
+An earlier version would give a restricted access key all the rights of its user.
+"""
 
 MIGRATION = Migration(
     number=3,
@@ -79,7 +82,10 @@ def describe_entities(reader: Reader) -> list[str]:
 
 
 def write(control: Control, kind: Entity, name: str, wanted: Attributes) -> None:
-    """Replaces all attributes of an entity. Removing or replacing an identity provider signs its operators out."""
+    """Replaces all attributes of an entity.
+
+    If that removes or replaces an identity provider, the operators who signed in through it are signed out.
+    """
     if is_supported(control.tx):
         old = read_attributes(control.tx, kind, name) if kind is Entity.PROVIDER else {}
         if old and (any(wanted.get(key) != old.get(key) for key in (CREATED, ISSUER)) or wanted.get(KEYS)):
