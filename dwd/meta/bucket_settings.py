@@ -16,7 +16,9 @@ from dwd.meta.deletion import Steps
 
 
 class FollowingSteps(Steps, Protocol):
-    async def following(self, work: Callable[[], Awaitable[None]], *, deadline: float) -> None: ...
+    async def following(self, work: Callable[[], Awaitable[None]], *, deadline: float) -> None:
+        """Runs `work`, and retries it whenever a shard was split or merged."""
+        ...
 
 
 async def change(

@@ -30,21 +30,27 @@ class BlockCatalogue(Protocol):
         """
         ...
 
-    async def gc_page(
-        self, group: GroupId, *, before: Stamp, after: BlockId, limit: int, deadline: float
-    ) -> GcAnswer: ...
+    async def gc_page(self, group: GroupId, *, before: Stamp, after: BlockId, limit: int, deadline: float) -> GcAnswer:
+        """Reads a page of the garbage blocks that were released before `before`, in ID order."""
+        ...
 
     async def ack_gc(self, group: GroupId, blocks: tuple[BlockId, ...], *, deadline: float) -> int:
         """Removes collected blocks from the garbage queue, and returns the number of rows removed."""
         ...
 
-    async def repair_page(self, group: GroupId, *, after: BlockId, limit: int, deadline: float) -> BlockPageAnswer: ...
+    async def repair_page(self, group: GroupId, *, after: BlockId, limit: int, deadline: float) -> BlockPageAnswer:
+        """Reads a page of the shard's blocks that need repair."""
+        ...
 
     async def block_page(
         self, group: GroupId, *, first: int, last: int, after: BlockId, limit: int, deadline: float
-    ) -> BlockPageAnswer: ...
+    ) -> BlockPageAnswer:
+        """Reads a page of the blocks whose 16 placement bits are between `first` and `last`, inclusive."""
+        ...
 
-    async def find(self, group: GroupId, blocks: tuple[BlockId, ...], *, deadline: float) -> BlockPageAnswer: ...
+    async def find(self, group: GroupId, blocks: tuple[BlockId, ...], *, deadline: float) -> BlockPageAnswer:
+        """Reads the rows of the given blocks, omitting blocks that the shard does not own."""
+        ...
 
     async def update_block(
         self, group: GroupId, old: StoredBlock, new: StoredBlock, *, made: Stamp = NEVER, deadline: float
@@ -72,7 +78,9 @@ class BlockCatalogue(Protocol):
         """Moves the blocks whose rows are unchanged to the layout `epoch`, and returns how many it moved."""
         ...
 
-    async def counts(self, group: GroupId, *, deadline: float) -> ShardCounts: ...
+    async def counts(self, group: GroupId, *, deadline: float) -> ShardCounts:
+        """Reads the shard's totals, such as its numbers of objects, bytes and blocks."""
+        ...
 
 
 class ClientCatalogue:

@@ -1,6 +1,6 @@
 """Converts between the dataclasses of dwd.meta.core and their protobuf messages, with one `Plan` per type.
 
-A dataclass and its message have the same name and the same field names. A plan is built at first use and rejects any
+A dataclass and its message have the same name and the same field names. A plan is built on first use and rejects any
 mismatch. A test builds all plans. NewTypes are plain on the wire, tuples are repeated fields, and `X | None` is an
 optional field.
 """

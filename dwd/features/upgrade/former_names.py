@@ -1,4 +1,7 @@
-"""Names that only programs of earlier releases use. They import them from the modules in `former_paths.txt`."""
+"""Constants that are kept only for programs written against earlier releases.
+
+Those programs import them from the former module paths that `former_paths.txt` lists.
+"""
 
 from __future__ import annotations
 

@@ -30,7 +30,10 @@ KEY_BYTES = 32
 FOUNDER = "operator"
 """The name on the certificate that `dwd init` makes."""
 FOUNDER_SETTING = "founding_operator"
-"""Holds `KEY EXPIRES` until the upgrade: the hex SHA-256 of the public key, and the expiry in Unix milliseconds."""
+"""The name of the setting that identifies the first operator until the operator table exists.
+
+Its value is `KEY EXPIRES`: the hex SHA-256 of the public key, and the expiry in Unix milliseconds.
+"""
 _TABLE = """
 CREATE TABLE operators (
     name TEXT PRIMARY KEY,

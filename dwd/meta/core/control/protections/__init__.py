@@ -1,5 +1,8 @@
-"""Stores protections (labels, retentions, legal holds and frameworks) by bucket name, so they outlive the bucket.
+"""Stores protections: data class labels, retention periods, legal holds and enabled compliance frameworks.
 
-Invariant: only a change that has seen a protection can end it. Deleting or restoring a bucket cannot, nor can a
-concurrent change in another region. Every region records an event in the transaction that ends a protection.
+They are stored by bucket name, so they outlive the bucket.
+
+Invariant: a protection can be ended only by a change whose author knew of it. Deleting or restoring a bucket cannot end
+it, nor can a concurrent change in another region. Every region records an event in the transaction that ends a
+protection.
 """

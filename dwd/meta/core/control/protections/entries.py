@@ -1,4 +1,7 @@
-"""Splits classifications into labels, retentions and holds, and merges them so that the stronger protection wins."""
+"""Splits and merges classifications. A classification is a bucket's labels, retention periods and legal holds.
+
+In a merge, the stronger protection wins.
+"""
 
 from __future__ import annotations
 

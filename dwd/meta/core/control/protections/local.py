@@ -1,4 +1,4 @@
-"""Updates protections after a local command that affects them, in the same transaction."""
+"""Updates protections, such as legal holds, in the same transaction as the local command that affects them."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from dwd.meta.core.tx import At, Reader, has_version
 
 @frozen
 class Classified:
-    """The classification of a bucket name before a command is applied."""
+    """The labels, retention periods and legal holds stored for a bucket name before a command is applied."""
 
     name: str
     before: Classification
