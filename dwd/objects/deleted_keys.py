@@ -1,4 +1,6 @@
-"""Stores the encryption keys of deleted buckets as record secrets, so that keyring rotation covers them.
+"""Retains the encryption keys of deleted buckets.
+
+Each key is stored as the secret of a control group record, so that keyring rotation covers it.
 
 `dwd.features.backup.capture.deleted_buckets` decides how long the keys are retained.
 """
@@ -48,9 +50,10 @@ class DeletedKeys:
             await self.records.put(name, DeletedKey(bucket=row.name, through=through), secret=key)
 
     def rows(self, bucket: str, changed: int = 0) -> Iterator[BucketRow]:
-        """Yields the keys that a change at timestamp `changed` may need, from the local control state.
+        """Yields the retained keys of `bucket`, each wrapped in a placeholder bucket row.
 
-        Each key comes in a placeholder bucket row.
+        Only keys that a change made at timestamp `changed` may need are included. They are read from the local control
+        state.
         """
         view, folder = self._meta.view, f"{KIND}/{bucket}/"
         first = folder + zero_padded_name(changed)

@@ -34,8 +34,9 @@ _SINCE = {RULES: RULES_VERSION, CLASSIFICATION: CLASSIFICATION_VERSION, "website
 """The minimum control group version for each document kind that older nodes would ignore."""
 _REPLACES_VERSION = 17
 FENCED = frozenset({VERSIONING, OBJECT_LOCK, RULES, CLASSIFICATION, NOTIFICATION})
-"""Document kinds that affect writes. A change is acknowledged once every shard rejects writes based on the old
-document.
+"""The document kinds that affect object writes.
+
+A change to such a document is acknowledged only once every shard rejects writes that are based on the old document.
 """
 
 

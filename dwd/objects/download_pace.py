@@ -1,7 +1,8 @@
-"""Tells the reader of an object how much its HTTP client can take now.
+"""Adapts the fetch size of a download to the speed of its HTTP client.
 
-An unpaced download fetches whole blocks, and reads ahead. A paced one fetches a small span when its socket has room.
-The reply writer and the reader may be several generators apart, so they share the pace through the request's context.
+An unpaced download fetches whole blocks and reads ahead. A paced download fetches a small range whenever its socket has
+room. The response writer and the object reader share the pace in a context variable, because several generators may lie
+between them.
 """
 
 from __future__ import annotations
@@ -12,9 +13,9 @@ from contextvars import ContextVar
 from dwd.base.units import KIB, MIB
 
 PACED_BYTES_MIN = 64 * KIB
-"""The size of one page of a fragment, and of one encrypted record."""
+"""The smallest fetch of a paced download. It equals one page of a fragment, and one encrypted record."""
 PACED_BYTES_MAX = 256 * KIB
-"""The size of one compressed frame."""
+"""The largest fetch of a paced download. It equals one compressed frame."""
 FAST_BYTES_PER_SECOND = MIB
 
 
@@ -53,7 +54,8 @@ class DownloadPace:
     def apply_encoded(self, encoded: bytes) -> None:
         """Applies the pace that a gateway worker sent.
 
-        A worker starts out paced, so an unpaced read ignores the update unless the client is slow.
+        If this read is unpaced, the update is ignored unless it reports a slow client. That is because a worker starts
+        out paced, whatever the client's speed.
         """
         is_slow, pages = encoded
         if is_slow or self.span_bytes:
@@ -65,7 +67,7 @@ _PACE: ContextVar[DownloadPace | None] = ContextVar("download pace", default=Non
 
 
 def begin_download() -> DownloadPace:
-    """Declares that the next object that this task reads is sent to its client."""
+    """Creates and returns the current task's pace. This marks the next object that the task reads as a download."""
     _PACE.set(pace := DownloadPace())
     return pace
 

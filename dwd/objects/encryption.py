@@ -26,7 +26,7 @@ class Encryption:
     mode: EncryptionMode = EncryptionMode.NONE
     named_key: str = ""
     customer_key: bytes = field(default=b"", repr=False)
-    """32 bytes, in requests only."""
+    """The 32-byte SSE-C key. It is set only in requests."""
 
 
 @frozen
@@ -36,7 +36,7 @@ class KmsOptions:
     context: str = ""
     """The encryption context as the client sent it: JSON in base64."""
     bucket_key: bool | None = None
-    """In a request, None selects the bucket's default."""
+    """Whether an S3 Bucket Key is enabled. In a request, None selects the bucket's default."""
 
 
 NOT_ENCRYPTED = Encryption()

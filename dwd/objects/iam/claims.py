@@ -27,7 +27,7 @@ def read_claim(claims: Claims, name: str) -> tuple[str, ...]:
 def list_session_claims(claims: Claims) -> tuple[tuple[str, tuple[str, ...]], ...]:
     """Returns the claims to store in a session.
 
-    An unverified address is also stored as `email`, so that dwd 1.2 nodes apply a Deny to it.
+    An unverified address is stored under both UNVERIFIED_EMAIL and `email`, so that dwd 1.2 nodes apply a Deny to it.
     """
     session_claims = {name: values for name in sorted(CLAIMS) if (values := _read_texts(claims, name))}
     if "email" in session_claims and not read_claim(claims, "email"):
@@ -43,7 +43,7 @@ def _read_texts(claims: Claims, name: str) -> tuple[str, ...]:
 
 
 def explain_missing(claims: Claims, name: str) -> str:
-    """Says in a clause why `read_claim` finds no value."""
+    """Returns the reason why `read_claim` finds no value, as part of an error message."""
     if name == "email" and claims.get(name):
         return "the email address is not verified by email_verified or xms_edov"
     if _follow_path(claims, f"_claim_names.{name}") or (name == "groups" and claims.get("hasgroups")):

@@ -17,7 +17,9 @@ from dwd.runtime.worker import Progress
 
 KIND = "key.used"
 RECORDS = 256
-"""Keys are hashed into this many records, so that they cannot exhaust the control group's record limit."""
+"""The number of records into which access keys are hashed. It is fixed, so that keys cannot exhaust the control group's
+record limit.
+"""
 RESOLUTION_MS = 3_600_000
 KEYS_MAX = 100_000
 

@@ -30,11 +30,13 @@ ALGORITHMS = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES
 FETCH_SECONDS = 5.0
 DOCUMENT_BYTES_MAX = 256 * KIB
 REFRESH_SECONDS = 300.0
-"""A key that the provider has withdrawn is accepted for at most this long, while the provider answers."""
+"""How long a provider's keys are cached. While the provider is reachable, a withdrawn key is accepted for at most this
+long.
+"""
 KEEP_SECONDS = 3_600.0
-"""While the provider does not answer, the keys that it last published stay valid for this long."""
+"""How long the cached keys stay valid while the provider is unreachable."""
 RETRY_SECONDS = 10.0
-"""Tokens that name an unknown key cause at most one request to the provider in this time."""
+"""The minimum time between fetches of a provider's keys. It limits the requests that tokens with unknown keys cause."""
 LEEWAY_SECONDS = 60
 PROVIDERS_MAX = 100
 _EGRESS_POLICY = EgressPolicy(networks=PRIVATE)

@@ -1,6 +1,7 @@
-"""Gathers a caller's policies from this node's copy of the control group.
+"""Collects a caller's policies from this node's copy of the control state.
 
-Invariant: a policy or a group that is referred to but cannot be read denies everything, because it might deny anything.
+Invariant: if a referenced policy or group cannot be read, every request is denied. The unreadable entry could contain
+any Deny statement.
 """
 
 from __future__ import annotations

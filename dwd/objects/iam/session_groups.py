@@ -1,4 +1,4 @@
-"""Chooses which groups a session keeps when its token is too small for all of them.
+"""Shortens a session's list of OIDC groups when the full list does not fit into a session token.
 
 Invariant: each condition on `jwt:groups` gives the same result for the kept groups as for the full list. The session
 lists the conditions for which this was verified. Any other such condition denies the request

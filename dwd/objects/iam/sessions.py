@@ -29,12 +29,12 @@ from dwd.net.keys.access_keys import ID_CHARS, AccessKey
 from dwd.objects.access.conditions import GROUPS_KEPT_FOR
 
 SESSION_PREFIX = "DWST"
-"""Begins the access key id of every session, and of nothing else."""
+"""The prefix of every session's access key id. No other access key has this prefix."""
 TOKEN_CHARACTERS_MAX = 8_000
-"""Proxies commonly accept header lines of 8 KiB."""
+"""The maximum length of a token. It fits into the 8 KiB header line that proxies commonly accept."""
 _FORMAT = b"\x01"
 _REDUCED_FORMAT = b"\x02"
-"""Marks a session that lacks some of its groups, so that dwd 1.2 refuses it."""
+"""The format byte of a token whose group list was shortened. dwd 1.2 refuses this format, as intended."""
 _SALT_BYTES = 16
 _PLAIN_BYTES_MAX = MIB
 """The limit on a decompressed session. It exceeds what an STS request can carry."""
@@ -91,7 +91,10 @@ class Issued:
 
 
 def digest_of(secret: str, key: Attributes) -> str:
-    """Returns a digest that distinguishes an access key from an earlier one, even with the same id and secret."""
+    """Returns a digest of an access key's secret and generation.
+
+    A recreated key gets a different digest, even if it has the same id and secret.
+    """
     return hashlib.sha256((key.get(GENERATION, "") + secret).encode()).hexdigest()[:32]
 
 
@@ -107,7 +110,9 @@ def seal(session: Session, access_key: str, sealing: AccessKey) -> str:
 
 
 def sealing_key_of(token: str) -> str:
-    """Returns the id of the key that the token claims to be sealed with. Raises Unauthenticated s3.invalid_token."""
+    """Returns the id of the token's encryption key, without verifying the token. Raises Unauthenticated
+    s3.invalid_token.
+    """
     return _decode_token(token)[len(_FORMAT) :][:ID_CHARS].decode("ascii", "replace")
 
 

@@ -1,4 +1,6 @@
-"""Executes the lifecycle actions that are due in one page, with commands that check each version again."""
+"""Executes the due lifecycle actions from one page of a scan. The shard checks each version again when it applies the
+command.
+"""
 
 from __future__ import annotations
 
@@ -49,8 +51,8 @@ class ActionExecutor:
     async def act(self, page: Page) -> None:
         """Executes the page's expirations, transitions and upload aborts.
 
-        Raises Conflict meta.bucket_stale if the bucket or its rules have changed, and Unavailable while this node
-        cannot tell. The remaining actions are then skipped.
+        Raises Conflict meta.bucket_stale if the bucket or its rules have changed, and Unavailable if this node's rules
+        may be stale. The remaining actions are then skipped.
         """
         # Pages have the newest version of a key first, but the oldest has to go first: a version stays when fewer
         # newer ones exist than the scan counted.

@@ -19,7 +19,9 @@ from dwd.objects.core.lifecycle_actions import Calendar
 from dwd.objects.core.lifecycle_rules import Rule, Rules, When
 
 PASSES_A_DAY = 5
-"""The number of passes per day when a drill has shortened the lifecycle day, so that there is no midnight."""
+"""The number of passes per day when a drill has shortened the lifecycle day. Such a day has no midnight at which to
+scan.
+"""
 DIGEST_CHARACTERS = 16
 
 
@@ -49,7 +51,7 @@ class Pass:
     rules: str
     """The digest of the rules that the pass applies."""
     as_of_ms: int
-    """The pass finds the actions that were due at this time."""
+    """The time at which the rules are evaluated. The pass finds the actions that were due by then."""
     stretch: int = 0
     key: str = ""
     behind: str = ""
@@ -131,7 +133,7 @@ def _merge_ranges(part: Part, rules: Iterable[Rule], as_of_ms: int, calendar: Ca
 
 
 def _compute_rule_cutoff_ms(part: Part, rule: Rule, as_of_ms: int, calendar: Calendar) -> int:
-    """Returns the time after which a row is too new for all of the rule's actions. Zero or less excludes every row."""
+    """Returns the rule's cutoff time: no action of the rule is due for a newer row. Zero or less excludes every row."""
     return max((_compute_cutoff_ms(when, as_of_ms, calendar) for when in _list_triggers(part, rule)), default=0)
 
 
