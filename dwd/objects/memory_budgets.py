@@ -23,19 +23,23 @@ A block takes about four times its size while it is encoded and sent. Two or thr
 READING_BYTES_MAX = 32 * MIB
 """The bytes that one node fetches at a time for all downloads, excluding those buffered for slow clients."""
 OVERLOADED_BYTES = 8 * MIB
-"""The write and read budgets each shrink to this while the CPUs are overloaded."""
+"""The size to which the write and read budgets each shrink while the CPUs are overloaded."""
 HELD_BYTES_MAX = 96 * MIB
-"""Bytes in memory for downloads, on one node: being fetched, or waiting for their clients."""
+"""The limit on one node's download memory. It covers bytes being fetched and bytes that clients have yet to receive."""
 NARROW_BYTES = 128 * KIB
-"""A download may fetch this much even without budget, so slow clients cost little and block nobody."""
+"""The bytes that a download may fetch without reserving memory. Slow clients therefore cost little and block nobody."""
 SPARE_SHARE = 8
-"""A download may always use an eighth of the free budget, however many other downloads there are."""
+"""The divisor for a download's minimum share. A download may use an eighth of the free budget, however many others
+there are.
+"""
 WAIT_SECONDS_MAX = 0.1
-"""After waiting this long for budget, a download goes on with NARROW_BYTES."""
+"""The longest wait for memory. After that, a download fetches only NARROW_BYTES."""
 SHARED_LISTS_MAX = 32
 TIER_FIRST_BYTES = 512 * KIB
 TIER_SPAN_SECONDS = 4.0
-"""Reads from a remote tier are sized to finish within this time, because the client gets no data meanwhile."""
+"""The target duration of one read from a remote tier. Reads are sized to meet it, because the client gets no data
+during a read.
+"""
 
 
 class MemoryBudgets:
@@ -51,7 +55,7 @@ class MemoryBudgets:
         self.held = DownloadBudget(clock)
 
     def is_writing_busy(self) -> bool:
-        """Returns whether so many writes are in flight that a block read ahead would only wait in memory."""
+        """Returns whether the write budget is contended. A block that is read ahead would then only wait in memory."""
         return self.writing.waiting > 0 or self.writing.used > self.writing.limit // 2
 
 
@@ -118,6 +122,7 @@ class DownloadBudget:
         return self.has_spare(0) and self.has_room()
 
     def has_spare(self, size: int) -> bool:
+        """Returns whether half of the budget would stay free after reserving `size` bytes."""
         return self.budget.free - size >= self.budget.limit // 2
 
     def reserve_spare(self, size: int) -> Lease | None:

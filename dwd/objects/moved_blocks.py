@@ -35,7 +35,10 @@ async def _find_in_object(meta: MetaClient, row: ObjectRow, placed: PlacedBlock,
 
 
 async def _find_by_id(meta: MetaClient, placed: PlacedBlock, deadline: float) -> PlacedBlock | None:
-    """Finds a block of a deleted object. Either something else still references it, or it is pinned garbage."""
+    """Looks up a deleted object's block by its id.
+
+    The block still exists if something else references it, or if it is pinned in the garbage collection queue.
+    """
     owned, block = placed.owned, placed.owned.stored.block
     live = await meta.read_key(owned.bucket, owned.key, FindBlocks(blocks=(block,)), deadline=deadline)
     if live.blocks:

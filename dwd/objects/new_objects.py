@@ -114,7 +114,7 @@ def _choose_owner(caller: Caller, rules: BucketRules, acl: AclSpec | None) -> st
 
 
 def _is_redundant_acl(acl: AclSpec, caller: Caller, bucket_owner: str) -> bool:
-    """Returns whether the ACL only restates what applies in a bucket with ACLs disabled.
+    """Returns whether the ACL grants only the access that a bucket with ACLs disabled already gives.
 
     AWS refuses `private` in such a bucket, which breaks clients that always send it, such as rclone 1.60. dwd accepts
     it from the bucket's owner or a caller with policies.

@@ -86,6 +86,7 @@ class LifecycleWorker:
 
     @property
     def quiet_seconds(self) -> float:
+        """How long the worker may sleep in an idle cluster: until a change, or 0 if any bucket has lifecycle rules."""
         return 0.0 if self._meta.view.buckets_with(LIFECYCLE) else UNTIL_CHANGE
 
     async def work(self) -> Progress:

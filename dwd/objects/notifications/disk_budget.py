@@ -21,17 +21,22 @@ from dwd.meta.records import Records
 
 KIND = "notifying.room"
 RESERVES = 2
-"""Outboxes leave this multiple of the disk reserve free: audited requests fail once only the reserve is left."""
+"""The disk space that outboxes leave free, as a multiple of the disk reserve.
+
+The margin is needed because audited requests fail once only the reserve is left.
+"""
 DISK_BYTES_PER_BYTE = 2
 """The disk bytes needed per byte of events, allowing for partly empty SQLite pages."""
 STEP_BYTES = 16 * MIB
 TOLERANCE = 0.25
-"""A smaller change in free space is not worth an entry in the control group's log."""
+"""The fraction by which free space must change before it is reported again. Each report costs an entry in the control
+group's log.
+"""
 
 
 @frozen
 class OutboxSpace:
-    """The outboxes of a node's `shards` may together grow by `event_bytes`."""
+    """A node's report of its free space. `event_bytes` is how much the outboxes of its `shards` may grow in total."""
 
     event_bytes: int = 0
     shards: tuple[int, ...] = ()

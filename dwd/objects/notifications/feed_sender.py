@@ -1,4 +1,6 @@
-"""Sends events to one webhook from the change feed, which covers the time before a shard has an outbox.
+"""Sends events to one webhook from the shards' change feeds.
+
+The feed is used for changes made before a shard had an outbox, which is its queue of undelivered events.
 
 As in release 1.1, the webhook has a cursor in each shard's feed. The feed keeps only the latest state of a key, and
 nothing about requests.
@@ -46,7 +48,7 @@ class _FeedCursor:
 
     index: LogIndex
     stamp: Stamp
-    """All writes up to this timestamp were delivered. If such a write reappears in the feed, only its metadata has
+    """The timestamp up to which all writes were delivered. If such a write reappears in the feed, only its metadata has
     changed.
     """
     latest: Stamp
@@ -55,7 +57,7 @@ class _FeedCursor:
     kept_at: float
     """When the index `kept` was saved in the shard, on the monotonic clock."""
     settled: LogIndex | None = None
-    """The locally applied log index at the last time that nothing was left to send."""
+    """The shard's locally applied log index when the sender last caught up with the feed."""
     gaps: bool = False
     """Whether undelivered deletions have expired from the feed."""
 
@@ -69,7 +71,9 @@ class FeedSender:
         self._cursor = cursor_name(name)
         self._places: dict[GroupId, _FeedCursor] = {}
         self.finished: set[GroupId] = set()
-        """The shards whose feed has nothing more for the webhook, so that their outbox may be sent."""
+        """The shards whose change feed has been fully sent to the webhook. Only then may events from their outboxes
+        follow.
+        """
 
     def keep(self, led: Collection[GroupId]) -> None:
         """Drops the state of shards that this node no longer leads."""

@@ -33,7 +33,7 @@ from dwd.runtime.turns import run_in_steps
 from dwd.runtime.worker import Progress
 
 OUTBOX_BYTES_MIN = 16 * MIB
-"""The lowest size limit that a full disk can impose on an outbox, so that webhooks that keep up lose nothing."""
+"""The minimum size limit of an outbox when a disk is full. It ensures that a webhook that keeps up loses no events."""
 LOOK_SECONDS, REST_SECONDS = 2.0, 60.0
 BUCKETS_A_PIECE = 50
 
@@ -67,7 +67,11 @@ class OutboxWorker:
     def __init__(self, *, meta: MetaClient, clock: Clock, room: DiskBudget) -> None:
         self._meta, self._clock, self._room = meta, clock, room
         self._caps: dict[GroupId, int] = {}
-        """The sizes that outboxes had when a disk ran out of space. Dropping events frees pages, not disk space."""
+        """The size limits of outboxes whose disk is full.
+
+        Each limit is frozen at the outbox's size when space ran out, because dropping events frees database pages but
+        no disk space.
+        """
         self._outboxes = Outboxes(meta, clock)
         self._compared: dict[GroupId, _Comparison] = {}
         self.backlog, self.fullness = 0, 0.0

@@ -1,7 +1,8 @@
 """Delivers events to one webhook from the shards that this node leads.
 
-Invariant: a message begins at the head of its queue, and events leave the queue only after the webhook has taken them.
-So the first deliveries of a key's events are in order, whoever leads the shard. A message may come twice.
+Invariant: a message starts at the head of its queue, and events are removed only after the webhook has accepted them.
+The events of a key therefore first arrive in order, even if the shard's leader changes. A message may be delivered
+twice.
 """
 
 from __future__ import annotations
@@ -38,10 +39,10 @@ SKEW_MS_MAX = 60_000
 Timestamps that are closer than this do not prove which came first.
 """
 _REFUSALS = frozenset({400, 403, 409, 413, 422, 500})
-"""A single event may cause these HTTP statuses, so they pause only its queue, not the whole webhook."""
+"""The HTTP statuses that pause only one queue instead of the whole webhook, because a single event may cause them."""
 
 Queue = tuple[GroupId, str]
-"""A shard and a bucket."""
+"""Identifies one of a webhook's event queues by shard and bucket name."""
 
 _FEED = ""
 """The placeholder bucket name that represents a shard's change feed in a `Queue`."""
