@@ -48,7 +48,7 @@ class DownloadPace:
             self.set_slow(is_slow=self._waited_seconds >= 1)
 
     def encode(self) -> bytes:
-        """Returns the state that a gateway worker sends to the daemon that reads for it."""
+        """Serializes the pace, which a gateway worker sends to the daemon that reads the object."""
         return bytes([self.is_slow, self.span_bytes // PACED_BYTES_MIN])
 
     def apply_encoded(self, encoded: bytes) -> None:

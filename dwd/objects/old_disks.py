@@ -10,7 +10,7 @@ from dwd.base.regions import Federation, Region
 from dwd.meta.view import ControlView
 
 BEHIND = "region-behind"
-"""The record kind that marks a peer cluster with which this region must catch up."""
+"""The kind of control group record which says that this region must catch up with a peer cluster."""
 
 
 def old_disks_error(own: Region, peer: Region) -> Unavailable:

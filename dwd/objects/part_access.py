@@ -1,7 +1,8 @@
 """Authorizes the parts and the completion of a multipart upload.
 
-Clients send encryption headers only when they create an upload, and the upload stores its encryption but not those
-headers. A later request is therefore allowed if the policies allow any set of headers that selects that encryption.
+Policies may have conditions on encryption headers, but clients send those headers only when they create an upload. The
+upload stores only the resulting encryption. A later request is therefore allowed if the policies accept any set of
+headers that would result in that encryption.
 """
 
 from __future__ import annotations

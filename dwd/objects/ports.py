@@ -171,8 +171,8 @@ class Objects(Uploads, Protocol):
     async def set_destinations(self, caller: Caller, bucket: str, rules: tuple[Rule, ...], *, deadline: float) -> None:
         """Sets the rules that replicate objects to other regions. This region keeps the whole bucket.
 
-        Without rules, a bucket that lists no regions stays in all regions. Raises InvalidArgument geo.no_federation or
-        geo.invalid_region.
+        If `rules` is empty and the bucket has no list of regions, the bucket stays in all regions. Raises
+        InvalidArgument geo.no_federation or geo.invalid_region.
         """
         ...
 
@@ -301,7 +301,7 @@ class Objects(Uploads, Protocol):
         bypass: bool = False,
         deadline: float,
     ) -> Deletion:
-        """Deletes the object or version if it matches the conditions in `sighting`. A missing one counts as deleted.
+        """Deletes the object or version if it meets the preconditions in `sighting`. Succeeds if it does not exist.
 
         Raises Conflict objects.precondition_failed, InvalidArgument objects.null_is_not_fixed and the errors of
         `delete_version`.

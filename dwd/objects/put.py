@@ -93,7 +93,7 @@ async def put(
 
 
 async def _renew_majority(context: Context, caller: Caller, target: Target, upload: Upload) -> Majority | None:
-    """Contacts a majority of regions again, because a slow body has used up the first attempt's deadline."""
+    """Starts the cross-region quorum write again, because a slow request body has used up the original deadline."""
     try:
         return await begin_write(context, caller, target.row, target.key, blind=True, deadline=upload.deadline)
     except BaseException:

@@ -1,4 +1,4 @@
-"""Group commit for blocks: concurrent small puts at this gateway are written as one shared block (ADR 0067).
+"""Writes the concurrent small puts of one gateway as one shared block, as in a group commit (ADR 0067).
 
 A put is written at once, alone, if no write with its batch key is running. Later ones wait for that write to end.
 
@@ -31,7 +31,9 @@ from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.tasks import Tasks
 
 WAIT_SECONDS_MAX = 0.05
-"""The longest wait for the previous write, which may hang on a device."""
+"""The longest time that a batch waits for the previous write. The wait is limited because that write may hang on a
+device.
+"""
 
 _BUNDLES = metrics.counter(
     "dwd.objects.bundles",
@@ -45,7 +47,7 @@ _BUNDLED = metrics.counter(
 
 
 class BatchKey(NamedTuple):
-    """Puts with equal batch keys may share a block. `created` distinguishes buckets of the same name."""
+    """Identifies the puts that may share a block. `created` distinguishes buckets of the same name."""
 
     bucket: str
     created: int

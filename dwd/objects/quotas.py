@@ -1,4 +1,4 @@
-"""Computes how much the quotas still allow a write to store.
+"""Enforces bucket and user quotas by computing how much a write may still store.
 
 The shard that takes the write knows its own usage of the bucket exactly (dwd.meta.core.shard.quotas). Usage in other
 shards and in the owner's other buckets is cached here. Concurrent writes to several shards or buckets can therefore
@@ -34,17 +34,19 @@ from dwd.meta.usage import conflict_bytes_in, group_buckets_by_shard, list_user_
 
 FRESH_SECONDS = 1.0
 LOOK_SECONDS = 5.0
-"""The timeout of a usage refresh. It bounds how long a leaderless shard delays the write that refreshes."""
+"""The timeout of a usage refresh. A write waits for the refresh, so this limits the delay that a leaderless shard
+causes.
+"""
 OLD_SECONDS = 60.0
 """How long past its expiry a cached usage value may be served while it is being refreshed."""
 REST_SHARE = 10.0
-"""A value is cached for at least this multiple of the time that its lookup took."""
+"""The minimum time that a usage value is cached, as a multiple of the time that its lookup took."""
 KNOWN_MAX = 10_000
-"""The usage cache is cleared when it holds this many buckets and users."""
+"""The number of cached buckets and users at which the usage cache is cleared."""
 BLOCKS_SHARE = 2
-"""A bucket or user may store this multiple of its quota in blocks.
+"""The limit on a bucket's or user's block bytes, as a multiple of its quota.
 
-Objects and incomplete uploads may each use the full quota.
+It is 2 because objects and incomplete uploads may each use the full quota.
 """
 
 
@@ -73,7 +75,7 @@ class Quotas:
         self._conflicts: dict[GroupId, tuple[float, dict[str, int]]] = {}
         """For each shard, a cache expiry time and the bytes of conflict records by bucket."""
         self._map_epoch = 0
-        """Usage is cached by shard, so it is valid only for this shard map epoch."""
+        """The shard map epoch for which the caches are valid. They are keyed by shard, so a new epoch clears them."""
         self.abroad: Callable[[Sequence[str], float], Awaitable[dict[str, Usage | None]]] | None = None
         """Fetches usage in other regions.
 

@@ -1,8 +1,9 @@
-"""Reads objects: one linearizable metadata lookup, then verified data with one block of read-ahead.
+"""Reads objects. One linearizable lookup gets the metadata. Verified data is then fetched in spans, which are byte
+ranges of a block, with one block of read-ahead.
 
 Invariants: a reader holds at most two spans, each at most a block. Only a fast remote tier is read further ahead. A
-node's readers share one memory budget (`dwd.objects.memory_budgets`), so spans shrink as readers are added. A reader
-that gets no memory soon fetches one small span at a time. One that waits for a hung device lends its memory to others.
+node's readers share one memory budget (`dwd.objects.memory_budgets`), so spans shrink as readers are added. Without
+memory, a reader soon falls back to one small span at a time. While a device hangs, a reader lends its memory to others.
 
 Only single steps have deadlines, so slow clients can read large objects. Transient failures are retried, because a
 partly sent response cannot be withdrawn. Only the first block fails at once if its nodes are known to be down. An
@@ -52,14 +53,19 @@ from dwd.runtime.files import Buffer
 T = TypeVar("T")
 
 OUTAGE_STEPS = 10
-"""Once a read has sent data, it waits this many times STEP_SECONDS for a network partition or pause to end."""
+"""How long a read waits for a network partition or pause to end, as a multiple of STEP_SECONDS.
+
+It applies only once the read has sent data.
+"""
 SPANS_MAX = 2
 """The number of byte ranges that a reader holds in memory: the range being sent and the next."""
 AGAIN_SECONDS_MIN = 0.05
 AGAIN_SECONDS_MAX = 1.0
-"""The backoff between attempts to read a block doubles from the minimum to this maximum."""
+"""The longest backoff between attempts to read a block. The backoff starts at the minimum and doubles."""
 UNPACK_INLINE_BYTES_MAX = 64 * KIB + 16
-"""Data up to this size, one encrypted record, is decoded on the event loop. A thread handoff would cost more."""
+"""The most data that is decoded on the event loop: one encrypted record. Passing so little to a thread would cost more
+than decoding it.
+"""
 BLOCKS_PER_LOOK = 1_000
 """Block rows fetched with the object row. An object of up to 4 GiB needs no second lookup."""
 
@@ -189,7 +195,7 @@ class Reader:
 
     @property
     def extents(self) -> Sequence[PlacedBlock]:
-        """Returns all extents of the range, or none if the first lookup was truncated."""
+        """The blocks that cover `range`. Empty if the first metadata lookup did not return all of them."""
         return () if self._answer.more else self._answer.blocks
 
     @property

@@ -18,7 +18,10 @@ from dwd.net.http.egress import PRIVATE, EgressPolicy, posted
 SECONDS = 10.0
 """The timeout of one whole request."""
 REACH = EgressPolicy(networks=PRIVATE)
-"""Private networks are allowed, because an admin registers each remote and it is usually on site."""
+"""The networks that webhook requests may reach.
+
+Private networks are allowed, because an admin registers each remote and it is usually on site.
+"""
 SIGNATURE = "X-Dwd-Signature-256"
 """The header that holds `sha256=` followed by the body's HMAC in hex."""
 

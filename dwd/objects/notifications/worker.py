@@ -70,7 +70,9 @@ class NotifyWorker:
 
     @property
     def idle_seconds(self) -> float:
-        """The polling interval. It is long without subscribers, because a control state change wakes the worker."""
+        """The polling interval. It is long while there are no rules or events, because a change to the control state
+        wakes the worker.
+        """
         return LOOK_SECONDS if self._rules[1] or self._queues else REST_SECONDS
 
     async def work(self) -> Progress:
