@@ -24,11 +24,13 @@ from dwd.runtime.request_window import RequestWindow
 from dwd.runtime.tasks import Tasks
 
 SLOW_CROWD = 8
-"""Once this many slow downloads are active, a new download uses small fetches until its client proves fast."""
+"""The number of slow downloads from which new downloads start with small fetches, until their clients prove fast."""
 TIERED_BYTES = MIB
 """The span size for paced reads from a remote tier if memory allows. Each span costs a billed request."""
 REMOTE_KEPT_BYTES = 512 * KIB
-"""How much of a block from another region or a backup is kept if memory is short. The rest is fetched again."""
+"""The bytes kept of a block from another region or a backup when memory is short. The rest of the block is fetched
+again later.
+"""
 REMOTE_SPANS_MAX = 8
 """The blocks that one download may have in flight from a remote tier, another region or a backup."""
 
@@ -48,6 +50,7 @@ class Span:
     """How long a remote tier took to send the span."""
 
     def end(self) -> None:
+        """Cancels the fetch, if any, and releases the span's memory."""
         if self.fetching is not None:
             self.fetching.cancel()
             self.fetching = None
@@ -104,7 +107,7 @@ class SpanQueue:
             self._window.record(span.tier_seconds * BLOCK_BYTES / span.length)
 
     async def append_next(self) -> Span | None:
-        """Cuts the next span from `blocks`, and reserves its memory. Returns None if no block has `position`."""
+        """Queues and returns the next span, and reserves its memory. Returns None if no block covers `position`."""
         blocks, held, lease = self.blocks, self._held, None
         while blocks and blocks[0].end <= self.position:
             blocks.popleft()
@@ -128,7 +131,11 @@ class SpanQueue:
         return span
 
     def _compute_span_length(self, placed: PlacedBlock, width: int) -> int:
-        """Returns the rest of the block if that fits in `width`, or else the distance to a multiple of `width`."""
+        """Returns the length of the next span.
+
+        The span covers the rest of the requested bytes in the block if they fit in `width`. Otherwise it ends at the
+        next multiple of `width`.
+        """
         rest = min(self._end, placed.end) - self.position
         return rest if rest <= width else width - (placed.start + self.position - placed.offset) % width
 

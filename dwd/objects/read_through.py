@@ -1,7 +1,8 @@
-"""Read-through: serves requests for a version that only another region has.
+"""Serves requests for a version that only another region has. This is called read-through.
 
-A region reads through on a miss, if the bucket enables that. It always does during its initial copy, because an old
-version may have arrived before the delete marker that hides it.
+Normally, other regions are asked only after a local miss, and only if the bucket enables read-through. While the bucket
+is first being copied to this region, they are always asked. An old version may have arrived before the delete marker
+that hides it.
 """
 
 from __future__ import annotations

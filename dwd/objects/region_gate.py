@@ -25,7 +25,7 @@ It is shorter than client timeouts. Client retries cover the rest of the minute 
 """
 LOOK_SECONDS = 0.05
 GATE_SECONDS = 0.25
-"""The delay between tries at a shard that is still closed, although the federation config has opened the region."""
+"""The delay before a write is retried on a shard that still rejects writes after the region has reopened."""
 
 
 @frozen(kw_only=False)

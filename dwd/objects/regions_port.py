@@ -1,5 +1,6 @@
-"""The ports through which the object API uses other regions. `dwd.regions.replication.levels` and `dwd.regions.strong`
-implement them.
+"""Defines the interfaces through which the object API uses other regions.
+
+`dwd.regions.replication.levels` and `dwd.regions.strong` implement them.
 """
 
 from __future__ import annotations
@@ -30,7 +31,9 @@ P = TypeVar("P")
 Change = Draftable | DeleteSeen | VersionCommand
 """The commands by which clients change an object."""
 DRAFTED_FIELD = "drafted"
-"""An error field which says that a pending strong write now owns the blocks, so the writer must not discard them."""
+"""The name of an error field. If present, a pending write to a strong bucket owns the blocks, and the writer must not
+discard them.
+"""
 STARTING = "this node has not yet checked with the other regions whether its disks are outdated"
 BORROWED = LogIndex(0)
 """The placeholder log index of a row that was read from another region."""
@@ -64,7 +67,7 @@ class KnowsBlocks(Protocol):
     """A `RemoteSource` that knows where its blocks end, so that several can be requested at once."""
 
     def find_block_end(self, position: int) -> int | None:
-        """Returns where the first chunk from `position` would end, or None if that is not known yet."""
+        """Returns the end offset of the chunk that a read at `position` would yield first, or None if not yet known."""
         ...
 
 
@@ -209,7 +212,7 @@ class RegionPorts:
     strong_writes: StrongWrites | None = None
     lease: Lease | None = None
     first_check: asyncio.Event | None = None
-    """Set once this node has asked the other regions whether its disks are outdated."""
+    """An event that is set once this node has asked the other regions whether its disks are outdated."""
 
     async def await_first_check(self, clock: Clock, *, deadline: float) -> None:
         """Waits for the startup check for outdated disks. Raises Unavailable geo.starting at the deadline."""

@@ -76,7 +76,10 @@ async def set_destinations(
 async def refuse_stale_copies(
     context: Context, federation: Federation, bucket: str, before: Replication, after: Replication, *, deadline: float
 ) -> None:
-    """Raises SafetyRefused geo.stale_copies if a re-added region may have objects whose tombstones have expired."""
+    """Checks that regions that are added back to a bucket would not serve deleted objects.
+
+    Raises SafetyRefused geo.stale_copies if such a region may still have objects whose tombstones have expired.
+    """
     if stamp_ms(Stamp(context.meta.view.shared_bucket_id(bucket))) + RECENT_MS > context.clock.unix_ms():
         return
     for region in (
@@ -106,10 +109,10 @@ async def refuse_stale_copies(
 
 
 async def refuse_old_disks(context: Context, federation: Federation, before: Replication, after: Replication) -> None:
-    """Raises SafetyRefused geo.stale_copies if a region would drop data that another needs to catch up.
+    """Checks that a change of replication settings drops no data that another region needs to catch up.
 
-    A region on outdated disks catches up only from regions that hold the bucket. A missing response does not block the
-    change, so that a lost region can be removed.
+    A region on outdated disks can catch up only from regions that hold the bucket. An unreachable region does not block
+    the change, so that a lost region can be removed. Raises SafetyRefused geo.stale_copies.
     """
     holders = list(filter(before.is_stored_in, federation.charter.members()))
     leaving = [

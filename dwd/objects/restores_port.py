@@ -1,4 +1,4 @@
-"""Defines how requests consult running or unfinished restores from backups."""
+"""Defines the interface through which object requests look up versions in running or unfinished backup restores."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`RemoteBucket` over HTTP."""
+"""Implements `RemoteBucket`, the client for a bucket on another S3 server, over HTTP."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ from dwd.runtime.turns import run_in_steps
 
 PARTS_MAX = 10_000
 _FOLDER_CHARACTERS_MAX = 240
-"""The longest prefix that keeps a probe's key within 1,024 bytes."""
+"""The longest prefix for the test object of feature detection. It keeps the object's key within 1,024 bytes."""
 _WITH_CHECKSUM: Mapping[str, str] = {"x-amz-checksum-mode": "ENABLED"}
 
 
@@ -65,7 +65,7 @@ class HttpBucket:
         name: str,
         store: FeatureStore | None = None,
     ) -> None:
-        """Without a `store`, the server is not probed, and missing features are learned only from its errors."""
+        """`store` caches the server's features. Without it, nothing is probed, and only errors reveal missing ones."""
         self.name = name
         self.executor = RequestExecutor(server, credentials, place, name)
         self._clock = server.clock
@@ -76,7 +76,7 @@ class HttpBucket:
         self.insist = self.executor.insist
 
     def with_version(self, version: str) -> HttpBucket:
-        """Returns a view for reading, in which every request for an object names that version."""
+        """Returns a copy of this client for reading, which adds the version id to every object request."""
         view = copy(self)
         view.executor = self.executor.with_version(version)
         return view

@@ -25,7 +25,10 @@ class ServerAddress:
     endpoint: str = ""
     region: str = AWS_REGION
     virtual_host: bool = False
-    """Puts the bucket into the host name. On AWS this always applies, unless dots would break the certificate."""
+    """Whether the bucket name goes into the host name.
+
+    AWS is always addressed that way, unless the bucket name has dots, which its TLS certificate would not match.
+    """
 
     @property
     def is_aws(self) -> bool:

@@ -90,7 +90,10 @@ def read_bucket_names(data: bytes) -> Work[list[str]]:
 
 
 def read_history(data: bytes) -> Work[tuple[list[ListedVersion], tuple[tuple[str, str], ...]]]:
-    """Works like `read_versions`, but includes delete markers. Sorts by key if the server lists markers last."""
+    """Parses ListObjectVersions like `read_versions`, but includes delete markers.
+
+    If the server lists the markers after all versions, the entries are sorted by key.
+    """
     versions, next_query = yield from _parse_versions(data, ("Version", "DeleteMarker"))
     if any(entry.modified_unix_ms is None or entry.size < 0 for entry in versions):
         raise malformed_response_error("a version has no size or date")

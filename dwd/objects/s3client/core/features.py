@@ -22,7 +22,7 @@ class Feature(StrEnum):
 
 Features = frozenset[Feature]
 ASSUMED: Features = frozenset(Feature)
-"""A server that was not probed is assumed to support every feature until it rejects one."""
+"""The features assumed for a server that was not probed. Each counts as supported until the server rejects it."""
 PROBE_NAME = ".dwd-probe-"
 _PROBE_KEY = re.compile(rf"(?:^|/){re.escape(PROBE_NAME)}[0-9a-f]{{16}}\Z")
 
