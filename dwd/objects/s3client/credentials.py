@@ -43,8 +43,10 @@ class FixedCredentials:
 
 
 class HostCredentials:
-    """This machine's credentials, from the environment or a profile in its AWS files. They are reloaded when a server
-    refuses them and after LOOK_SECONDS, since key rotation rewrites a file.
+    """Provides this machine's AWS credentials, from the environment or from a profile in the AWS files.
+
+    Key rotation rewrites those files, so the credentials are reloaded after LOOK_SECONDS and when a server refuses
+    them.
     """
 
     def __init__(self, clock: Clock, profile: str = "") -> None:

@@ -1,7 +1,7 @@
 """Defines the client interface to a bucket on any S3 server.
 
-Implementations: `dwd.objects.s3client.bucket.HttpBucket` over HTTP, `dwd.objects.transfer.own_bucket.OwnBucket` on this
-cluster's object API, which also serves as the test fake when that API is in memory.
+`dwd.objects.s3client.bucket.HttpBucket` implements it over HTTP. `dwd.objects.transfer.own_bucket.OwnBucket` implements
+it on this cluster's object API. With an in-memory object API, `OwnBucket` also serves as the test fake.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class Undeleted:
 
 @runtime_checkable
 class KnowsMd5(Protocol):
-    """A body that can tell its MD5 before it is read. Any other body is held in memory while it is sent over HTTP."""
+    """An upload body that provides its MD5 in advance. Other bodies are buffered in memory to compute it for HTTP."""
 
     async def md5(self) -> bytes: ...
 
@@ -121,7 +121,10 @@ class RemoteBucket(Protocol):
         ...
 
     async def delete(self, objects: Sequence[RemoteObject]) -> tuple[Undeleted, ...]:
-        """Deletes at most 1,000 objects, each only if its etag matches, where the server supports that condition."""
+        """Deletes at most 1,000 objects, and returns those that were not deleted.
+
+        If the server supports conditional deletes, an object is deleted only if its ETag matches.
+        """
         ...
 
     async def begin_upload(self, key: str, *, headers: ObjectHeaders = NO_HEADERS) -> str:

@@ -1,7 +1,7 @@
-"""Finds out what a server supports, with one small object that is deleted afterwards.
+"""Detects a server's optional S3 features by writing one small test object, which is deleted afterwards.
 
-A real test is needed: Garage accepts conditions and ignores them, and Ceph 16 refuses an ETag in quotes.
-The result holds for one bucket, because Ceph 16 ignores conditions in buckets with versioning.
+A real test is needed: Garage accepts conditional headers but ignores them, and Ceph 16 refuses a quoted ETag. The
+result applies to only one bucket, because Ceph 16 ignores conditional headers in versioned buckets.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Times out a request that stalls before its response headers arrive.
 
-Hazard: on a slow link, the buffers of TLS and TCP hold minutes of an upload. So a write that blocks, or a late answer
-after the last write, proves nothing. Only the bytes that the server has acknowledged show whether it is silent.
+Hazard: on a slow link, the TLS and TCP buffers can hold minutes of an upload. A blocked write, or a late response after
+the last write, therefore does not prove a stall. Progress is measured by the bytes that the server has acknowledged.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from dwd.net.http.http import acknowledged_bytes
 from dwd.runtime.silence import record_progress
 
 PROGRESS_BYTES = 4 * KIB
-"""A request that transfers fewer bytes than this in one timeout period has stalled.
+"""The bytes that a request must transfer in each timeout period. With fewer, it counts as stalled.
 
 Even with hundreds of connections sharing 1 Mbit/s, each connection transfers more.
 """

@@ -31,14 +31,16 @@ from dwd.runtime.silence import record_progress
 CONNECTIONS_MAX = 64
 CONNECT_SECONDS = 10.0
 SILENCE_SECONDS_MAX = 60.0
-"""The timeout for each phase of a call: the response headers, or PROGRESS_BYTES of a body."""
+"""The stall timeout. Within it, the response headers must arrive, or PROGRESS_BYTES of a body must be transferred."""
 QUEUE_PHASES = 60
-"""A call waits this many timeout periods for a free connection, since long transfers may hold them all."""
+"""How many timeout periods a call waits for a free connection. Long transfers may occupy all connections."""
 PIECE_BYTES = 64 * KIB
 HEADER_BYTES_MAX = 64 * KIB
 READ_BUFFER_BYTES = 256 * KIB
 REACH = EgressPolicy(networks=PRIVATE)
-"""Private networks are allowed, because admins register the servers and most are on site."""
+"""The networks that requests may reach. Private networks are allowed, because admins register the servers and most are
+on site.
+"""
 
 
 class Server:

@@ -1,6 +1,8 @@
-"""Writes response headers in ASCII without changing what they mean to browsers and caches.
+"""Converts response headers to ASCII without changing what they mean to browsers and caches.
 
-Hazard: browsers do not decode a standard header that is one encoded word. They would render an attachment as a page.
+Hazard: browsers do not decode a standard header whose whole value is an RFC 2047 encoded word. They would then display
+an attachment as a page.
+
 Source: RFC 6266 (Content-Disposition); RFC 8187 (`filename*`).
 """
 

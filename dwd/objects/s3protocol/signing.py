@@ -81,7 +81,10 @@ def _prepare_hmac(key: bytes) -> tuple[hashlib._Hash, hashlib._Hash]:
 
 
 def sigv2_error() -> InvalidArgument:
-    """Returns the error for SigV2. Its first two sentences match AWS, because some clients then retry with SigV4."""
+    """Returns the error that rejects a SigV2 request.
+
+    Its first two sentences match AWS's message, because some clients recognize them and retry with SigV4.
+    """
     return InvalidArgument(
         "s3.invalid_request",
         f"The authorization mechanism you have provided is not supported. Please use {ALGORITHM}. "

@@ -83,9 +83,9 @@ _BY_STATUS: Mapping[int, str] = {
     503: "SlowDown",
     504: "InternalError",
 }
-"""Fallback codes for responses without an S3 error document, such as those to HEAD or from proxies.
+"""The S3 error code assumed for each HTTP status if a response has no S3 error document, as from HEAD or a proxy.
 
-404 and 416 are left out on purpose: only S3's own error code shows that something does not exist.
+404 and 416 are left out on purpose: only S3's own error code proves that something does not exist.
 """
 _INSUFFICIENT_STORAGE = 507
 _FULL = frozenset({"QuotaExceeded", "InsufficientCapacity", "XMinioStorageFull", "XMinioAdminBucketQuotaExceeded"})
