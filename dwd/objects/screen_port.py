@@ -12,14 +12,14 @@ from dwd.objects.upload_port import Body
 from dwd.objects.values import ObjectHeaders
 
 EDGE_BYTES = 32
-"""This many bytes at each end of a part are scanned again when the upload is completed."""
+"""The number of bytes at each end of a part that are scanned again when the upload is completed."""
 
 
 class Screen(Protocol):
     """Checks writes for sensitive data. Its methods raise PermissionDenied to reject a write."""
 
     def admit(self, bucket: str, key: str, headers: ObjectHeaders) -> bool:
-        """Checks a new object by key and headers. Returns whether its bytes have to pass through `screened`."""
+        """Checks a new object's key and headers. Returns whether `screened` must also scan its body."""
         ...
 
     def admit_tags(self, bucket: str, key: str, headers: ObjectHeaders) -> None:

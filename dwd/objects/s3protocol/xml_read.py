@@ -29,11 +29,17 @@ from dwd.base.work import Work
 DEPTH_MAX = 8
 ELEMENTS_MAX = 100_000
 RUN_BYTES_MAX = 16 * KIB
-"""The maximum distance between two "<": a tag and its text. A key of 1,024 characters needs at most 10 KiB."""
+"""The maximum bytes between two "<" characters, which limits a tag and its text.
+
+An object key of 1,024 characters needs at most 10 KiB.
+"""
 SLICE_BYTES = 4 * KIB
-"""The bytes parsed between yields, which hold at most about a thousand elements."""
+"""The bytes parsed between yields to the event loop. A slice holds at most about a thousand elements."""
 _PROLOG = re.compile(rb"(?>\s+|<!--.*?-->|<\?.*?\?>)*+<[^!?]", re.DOTALL)
-"""Matches the XML prolog up to the root element, unless it has a DOCTYPE. A later DOCTYPE is not well-formed."""
+"""Matches a document up to its root element, but only if that part has no DOCTYPE.
+
+A DOCTYPE after that point is not well-formed, so the parser rejects it.
+"""
 _WIDE_STARTS = (
     ((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE), "utf-32"),
     ((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE), "utf-16"),
@@ -193,7 +199,7 @@ class _TreeBuilder:
 def as_utf8(data: bytes) -> bytes:
     """Returns the document in UTF-8, without a byte order mark. Raises ValueError, LookupError.
 
-    A document of single bytes that declares UTF-16, as .NET writes it, is taken for UTF-8.
+    .NET may declare UTF-16 for a document that is not encoded that way. Such a document is read as UTF-8.
     """
     for starts, encoding in _WIDE_STARTS:
         if data.startswith(starts):

@@ -1,9 +1,10 @@
 """Writes S3 XML documents.
 
-A listing has thousands of small elements, so they are joined strings rather than a tree; only `escape` ever
-puts text into a document.
-Hazard: S3 keys may hold control characters, which XML 1.0 cannot carry even as references. AWS sends the reference
-anyway, and so do we; clients that list such keys ask for encoding-type=url.
+Documents are joined from strings instead of built as a tree, because a listing has thousands of small elements. All
+text must pass through `escape`.
+
+Hazard: S3 keys may hold control characters, which XML 1.0 forbids even as character references. Like AWS, dwd sends the
+reference anyway. Clients that list such keys ask for encoding-type=url.
 """
 
 from __future__ import annotations

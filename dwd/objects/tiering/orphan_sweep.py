@@ -1,9 +1,10 @@
-"""Deletes orphaned blocks from remote tiers. A block is orphaned if a node died after uploading it but before recording
-it in the metadata.
+"""Deletes orphaned blocks from remote tiers.
 
-Once a day the leader of the control group lists each tier. A block is deleted if no shard has it in two checks that are
-the orphan grace period apart. A block that old can no longer get its first reference (dwd.meta.core.shard.blocks).
-Each node resumes its own pass when it leads again.
+A block is orphaned if a node died after uploading it but before recording it in the metadata.
+
+Once a day, the leader of the control group lists each tier. It deletes a block if two checks, the orphan grace period
+apart, find it in no shard. Shards refuse the first reference to a block that old (dwd.meta.core.shard.blocks). A node
+that loses the leadership resumes its own scan when it leads again.
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ _log = structlog.get_logger("dwd.transfer")
 
 @frozen
 class _Suspects:
-    """Orphan candidates, and the shards' time when they were found unreferenced."""
+    """Blocks that may be orphans. `shard_ms` is the latest shard clock reading when they were found unreferenced."""
 
     names: tuple[str, ...]
     shard_ms: int

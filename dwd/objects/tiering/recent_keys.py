@@ -1,4 +1,7 @@
-"""Caches the encrypted keys of buckets read from a tier, so that a download survives its bucket's deletion."""
+"""Caches the encrypted keys of buckets whose blocks were recently read from a remote tier.
+
+A running download can then finish even if its bucket is deleted.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,7 @@ class RecentKeys:
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._rows: dict[tuple[str, Stamp], tuple[float, BucketRow]] = {}
-        """Each row with its expiry, the oldest first."""
+        """The expiry time and row of each bucket, keyed by name and creation time, oldest entry first."""
 
     def remember(self, row: BucketRow) -> None:
         now = self._clock.monotonic()

@@ -1,8 +1,9 @@
-"""Remote tiers on registered S3 servers. Each block is one encrypted object there, named PREFIX/CLUSTER/BLOCK.
+"""Stores blocks in remote tiers, which are locations on registered S3 servers.
 
-Blocks are always encrypted, in the records of `dwd.objects.core.records`, with a key derived from the bucket's key and
-the block id. So a range read decrypts only its records, tampering is detected, and the remote learns only lengths. A
-block gets a new id each time it is stored, so no key is used twice.
+Each block is one object named PREFIX/CLUSTER/BLOCK. It is always encrypted in the record format of
+`dwd.objects.core.records`, with a key derived from the bucket's key and the block id. A range read therefore decrypts
+only the records that it covers, tampering is detected, and the remote learns only lengths. A block gets a new id each
+time it is stored, so no key is used twice.
 """
 
 from __future__ import annotations
@@ -48,7 +49,7 @@ SILENCE_SECONDS_MAX = 60.0
 LIST_SECONDS_MAX = 60.0
 REST_SECONDS_MIN = 15.0
 REST_SECONDS_MAX = 600.0
-"""The longest back-off from writes and deletions after a tier has failed. It doubles up to this."""
+"""The longest pause in writes and deletions after a tier has failed. The pause doubles with each failure."""
 CHECKED = "check"
 """The name of the object that tests whether a tier is usable."""
 _LOSS_CODES = frozenset({"remote.no_such_key", "remote.no_such_range", "remote.damaged"})
@@ -68,7 +69,7 @@ class RemoteTiers:
         self._tiers: dict[str, RemoteTier] = {}
         """Parsed tiers by storage scheme name. A name always refers to the same tier, so entries never expire."""
         self.resting: dict[str, tuple[float, float]] = {}
-        """Each scheme's back-off: when it ends (monotonic seconds), and its length."""
+        """The backoff of each failed tier, by scheme name: its monotonic end time and its duration, in seconds."""
 
     async def write(self, data: Buffer, stored: StoredBlock, *, owner: Owner, deadline: float) -> None:
         """Encrypts a block and stores it in its tier."""

@@ -73,7 +73,7 @@ class BucketOpener:
     """Opens the local and remote buckets of transfers."""
 
     def __init__(self, *, objects: Objects, remotes: Remotes, clock: Clock, context: Context | None = None) -> None:
-        """`context` is needed to import versions."""
+        """Creates the opener. `context` may be omitted unless `open_versions` is used."""
         self._context = context
         self._objects = objects
         self._remotes = remotes

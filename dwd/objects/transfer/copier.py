@@ -1,7 +1,9 @@
 """Copies one object between buckets, and verifies the copy before it becomes visible.
 
+The method of verification depends on the source object:
+
     etag is an MD5, or there is a checksum     verified against it while streaming
-    made of parts of one size                  copied in the same parts: the copy has the same etag, or is not completed
+    made of parts of one size                  copied in the same parts: completed only if the copy has the same etag
     neither                                    copied in parts, read once more, and completed if both reads match
 
 Invariants: the target is replaced only if it is unchanged since the comparison, so a delayed copy overwrites
@@ -31,7 +33,7 @@ from dwd.runtime.request_window import RequestWindow
 PUT_BYTES_MAX = 5 * GIB
 PARTS_AT_ONCE = 3
 PARTS_AT_ONCE_MAX = 12
-"""The limit on concurrent parts across a job's uploads. Each upload may still use PARTS_AT_ONCE."""
+"""The limit on concurrent parts, divided among a job's uploads. Each upload gets at least PARTS_AT_ONCE."""
 
 
 class MeteredBody:

@@ -1,4 +1,4 @@
-"""Reads all versions of some keys from a listing, whose pages may end within a key."""
+"""Groups a version listing by key, even if one key's versions span several pages."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ V_co = TypeVar("V_co", bound=HasKey, covariant=True)
 class VersionLister(Protocol[V_co]):
     @property
     def is_ordered(self) -> bool:
-        """Whether keys are certain to come in the order of their bytes."""
+        """Whether the listing is guaranteed to be sorted by the keys' UTF-8 bytes."""
         ...
 
     def pages(self, *, prefix: str, after: str, limit: int) -> AsyncGenerator[Sequence[V_co], None]:

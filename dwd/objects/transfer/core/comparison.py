@@ -1,11 +1,13 @@
 """Decides whether an object is the same in source and target.
 
-The etag identifies the bytes: their MD5 for a single put, else the MD5 of the parts' MD5s. A copy with the same part
-size has the same etag, unless a server computes it differently, as for objects encrypted with their own key. So every
-copy stores the source's etag in its metadata as SOURCE_ETAG, which also distinguishes copies from other writes.
+An ETag is the MD5 of the data, or for a multipart object the MD5 of the parts' MD5s. A copy with the same part size
+normally has the same ETag. Servers may compute it differently, however, as for SSE-C and SSE-KMS objects. Every copy
+therefore stores the source's ETag in the metadata entry SOURCE_ETAG. That entry also distinguishes copies from other
+writes.
 
-Tools that edit an object may keep its metadata. So SOURCE_ETAG is trusted only if the etags are not both MD5s of the
-bytes. A source etag that only looks like an MD5 is stored as a weak HTTP etag.
+Tools may edit an object but keep its metadata, which leaves SOURCE_ETAG stale. The entry is therefore ignored if both
+ETags are MD5s of the data and can be compared directly. A source ETag that only looks like an MD5 is stored with the
+weak ETag prefix `W/`.
 """
 
 from __future__ import annotations
@@ -25,7 +27,7 @@ _WEAK = "W/"
 
 
 class SyncAction(Enum):
-    """What a sweep does with an object."""
+    """The result of comparing a source object with its copy, which decides whether it is copied."""
 
     SAME = "same"
     MISSING = "missing"

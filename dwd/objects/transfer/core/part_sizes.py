@@ -7,7 +7,7 @@ from dwd.objects.core.ranges import ByteRange
 
 PARTS_MAX = 10_000
 PART_BYTES_MIN = 5 * MIB
-"""S3's limit for all parts but the last."""
+"""S3's minimum size for every part except the last."""
 PART_BYTES_MAX = 5 * GIB
 OWN_PART_BYTES = 64 * MIB
 

@@ -1,6 +1,7 @@
-"""The progress and the results of a sweep over all objects. This is the cursor of a job.
+"""Defines the cursor of a transfer job: the position and results of a sweep, which is one pass over all objects.
 
-Invariants: `encode` stays under CURSOR_BYTES_MAX for any keys. Failed keys that do not fit are counted, but not named.
+Invariant: the result of `encode` stays under CURSOR_BYTES_MAX, however long the keys are. Failed keys that do not fit
+are counted but not listed.
 """
 
 from __future__ import annotations
@@ -22,7 +23,10 @@ KEPT_NEWER = "the target object is newer and was kept"
 
 @frozen
 class OpenUpload:
-    """The multipart upload of a copy. `etag` is that of the source, and `version` is set in an import of versions."""
+    """An incomplete multipart upload at the target.
+
+    `etag` is the source object's ETag. `version` is set only when versions are imported.
+    """
 
     key: str
     etag: str
@@ -151,9 +155,9 @@ class MirrorStatus:
     tally: SweepProgress = field(default_factory=SweepProgress)
     """The progress of the current sweep, or of the last one."""
     began_ms: int = 0
-    """When this sweep began. Objects that it finds equal were equal at this time or later."""
+    """When this sweep began. An object that matches in this sweep was in sync at this time or later."""
     in_step_ms: int = 0
-    """The mirror contains everything that the source had at this time."""
+    """The time up to which the mirror is in sync: it contains everything that the source had then."""
     next_ms: int = 0
     """When the next sweep starts, or 0 during a sweep."""
 

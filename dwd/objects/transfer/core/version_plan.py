@@ -58,7 +58,10 @@ def find_deleted_at_source(source: Sequence[ListedVersion], target: Sequence[Obj
 
 
 def _is_copy(row: ObjectRow, source: ListedVersion) -> bool:
-    """Returns whether the row is a copy of the version. Only the null version's ID can refer to changing data."""
+    """Returns whether the row is a copy of the source version.
+
+    For the null version, the ETag and time must also match, because only that version can be overwritten.
+    """
     origin = origin_of(row.headers, row.modified)
     if origin is None or (row.marker, row.size) != (source.marker, source.size):
         return False
