@@ -1,15 +1,15 @@
 """The job `bucket.import` copies a remote bucket's objects into a local bucket.
 
     count    measures the source, if it was too large to count while planning
-    copy     copies every object that is missing, or older here
-    verify   sweeps until both sides match
+    copy     copies every object that is missing or older in the local bucket
+    verify   repeats the sweep, a pass over all objects, until both sides match
 
 The source may be written to meanwhile: what changed is copied by the next sweep. Objects that cannot be copied do not
 stop the rest, but the job fails at the end and lists them.
 
 With `versions`, the sweeps copy every version, and verification sweeps also compare tags and locks. With `delete` too,
-the job succeeds only if a whole sweep finds no difference. The same holds for `in_use`, which replaces nothing that
-clients have written here. With `best_effort`, it names the differences and succeeds.
+the job succeeds only if a whole sweep finds no difference. That also applies with `in_use`, which never replaces local
+writes by clients. With `best_effort`, the job lists the objects that it could not copy, and still succeeds.
 """
 
 from __future__ import annotations

@@ -30,10 +30,10 @@ async def read_first_page(bucket: RemoteBucket, *, prefix: str, after: str) -> t
 async def find_counterparts(
     bucket: RemoteBucket, wanted: Sequence[RemoteObject], *, prefix: str, after: str
 ) -> dict[str, RemoteObject]:
-    """Returns, by key, the `wanted` objects that `bucket` has. Their keys begin with `prefix` and follow `after`.
+    """Finds the objects in `bucket` that have the same keys as the `wanted` objects, and returns them by key.
 
-    It merges two sorted listings. If either has another order, or the bucket has many other keys, the rest is looked up
-    one by one.
+    The keys must begin with `prefix` and sort after `after`. They are matched against a sorted listing of `bucket`. If
+    either side is in another order, or `bucket` has many other keys, the remaining keys are looked up one by one.
     """
     matched: dict[str, RemoteObject] = {}
     covered = await _merge_listing(bucket, wanted, matched, prefix=prefix, after=after)
@@ -51,7 +51,11 @@ async def find_counterparts(
 async def _merge_listing(
     bucket: RemoteBucket, wanted: Sequence[RemoteObject], matched: dict[str, RemoteObject], *, prefix: str, after: str
 ) -> bytes | None:
-    """Adds listed objects to `matched`. Returns the key up to which the listing is complete, or None if it ended."""
+    """Lists `bucket`, and adds the objects that have a wanted key to `matched`.
+
+    Returns the key up to which the listing is complete, or None if the listing reached its end. Returns empty bytes if
+    either side is not sorted.
+    """
     last, names = wanted[-1].key.encode(), {entry.key for entry in wanted}
     if not _is_ordered(wanted, after.encode()):
         return b""

@@ -1,11 +1,11 @@
-"""The job `bucket.mirror` keeps one bucket in sync with another until an operator cancels it.
+"""Implements the job `bucket.mirror`, which keeps one bucket in sync with another until an operator cancels it.
 
-It periodically copies what differs, and then optionally deletes what the source no longer has. It retries after any
-error, which shows as the job's blocker and as growing lag. A mirror never ends by itself. It can copy into this cluster
-or out of it.
+The job periodically copies the objects that differ, and then optionally deletes those that the source no longer has. It
+can copy into this cluster or out of it. It never ends by itself, and retries after any error. Operators see the error
+as the job's blocker, and the lag grows.
 
-Invariants: an object is deleted only if its key was just looked up in the source, and it is unchanged since it was
-listed. Nothing is deleted while the source is empty, since that is usually a mistake.
+Invariants: a target object is deleted only if a fresh lookup shows that the source lacks its key. The object must also
+be unchanged since it was listed. Nothing is deleted while the source is empty, since that is usually a mistake.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""Stores the probed features of each remote bucket in the control group, so that one probe serves all nodes.
+"""Stores the detected features of each remote bucket in the control group, so that one probe serves all nodes.
 
-Each value holds the timestamp of the remote's last change, then the features, so a changed remote is probed again.
+Each stored value starts with the timestamp of the remote's configuration, followed by the features. If the
+configuration changes, the timestamp no longer matches and the bucket is probed again.
 """
 
 from __future__ import annotations
@@ -49,7 +50,10 @@ def feature_settings(topology: Topology, remote: str) -> dict[str, str]:
 
 
 def features_of(topology: Topology, row: RemoteRow) -> Features | None:
-    """Returns what all probed buckets support, or None if none was probed since the remote was last set."""
+    """Returns the features that all probed buckets of a remote support.
+
+    Returns None if no bucket was probed since the remote's configuration last changed.
+    """
     probed = [
         features
         for text in feature_settings(topology, row.name).values()

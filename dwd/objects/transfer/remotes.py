@@ -1,4 +1,4 @@
-"""Opens buckets on registered remote servers by the remote's name, and signs with its current keys."""
+"""Creates S3 clients for registered remotes. The clients sign requests with the remote's current credentials."""
 
 from __future__ import annotations
 

@@ -21,7 +21,7 @@ PLANNED_PAGES_MAX = 20
 
 @frozen
 class Count:
-    """The totals of the objects up to `after`. They are complete if `whole` is set."""
+    """The number and total size of the objects up to the key `after`. `whole` means that all objects were counted."""
 
     objects: int = 0
     bytes: int = 0

@@ -44,11 +44,11 @@ from dwd.runtime.request_window import RequestWindow
 OBJECTS_AT_ONCE = 8
 SMALL_AT_ONCE_MAX = 48
 SMALL_BYTES_MAX = MIB
-"""Larger objects are copied only OBJECTS_AT_ONCE at a time."""
+"""The size above which an object counts as large. Only OBJECTS_AT_ONCE large objects are copied concurrently."""
 TRIES = 3
 """The attempts for one object before it is left to the next sweep."""
 TROUBLES_MAX = 10_000
-"""More failed objects than this indicate a systematic problem, and end the job."""
+"""The limit on failed objects. More failures indicate a systematic problem, and end the job."""
 _OBJECT_ERRORS = (Conflict, Corrupt, NotFound, PermissionDenied, InvalidArgument)
 """Errors that affect one object, not the whole server."""
 _OBJECT_CODES = frozenset({"remote.internal_error", "remote.refused", "remote.condition_refused"})
@@ -107,7 +107,10 @@ class Sweep:
         self._large = asyncio.Semaphore(at_once or OBJECTS_AT_ONCE)
         self._is_mirror = is_mirror
         self._unreadable: dict[tuple[str, str], FailedObject] = {}
-        """Failures by key and version or ETag. Retrying them is slow, so a later `run` only reports them."""
+        """The objects that failed with one of `_AMBIGUOUS_CODES`, by key and version or ETag.
+
+        Retrying them is slow, so a later `run` reports the failure without another attempt.
+        """
         self._uploads = {upload.name: upload for upload in tally.uploads}
         self._told: tuple[OpenUpload, ...] = tally.uploads
         self._copier = Copier(source, target, passing=self._count_and_throttle, uploads=self._uploads)

@@ -2,8 +2,8 @@
 
 Invariants:
 * the latest version of a key is copied first, so an older one never becomes current;
-* only imported versions are deleted, only after the source was asked for their key, and never a locked one;
-* a lock is extended, but never shortened or lifted: that is reported as a failure.
+* a version is deleted only if it was imported, is not locked, and its key was looked up in the source first;
+* a local lock may be extended but never shortened or lifted. A weaker lock in the source is reported as a failure.
 """
 
 from __future__ import annotations
