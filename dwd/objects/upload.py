@@ -1,7 +1,7 @@
 """Stores a request body: splits it into blocks, and hashes and writes each while the next one arrives.
 
-Time spent waiting for the body is added to the deadline. A partial block never waits for memory: where there is none,
-it is written as a shorter block. So slow uploads cannot block each other, and need no temporary files.
+Time spent waiting for the body is added to the deadline. If there is no memory to go on filling a block,
+it is written at once as a short block. So slow uploads cannot block each other, and need no temporary files.
 
 Invariants: at most WRITES_AHEAD blocks are in flight while one is being filled, whatever the object's size.
 A block is read only once the previous write has started, so a request that waits for the write budget holds one block.
@@ -52,11 +52,11 @@ WRITES_AHEAD = 2
 STAGE_EVERY_BLOCKS = 32
 """The most block rows in one command. Earlier blocks are staged: recorded in the shard during the upload."""
 STAGE_SECONDS = 15.0
-"""Blocks are also staged at this age, because a shard rejects old blocks and blocks with a retired layout."""
+"""The age at which written blocks are staged, because a shard rejects old blocks and blocks with a retired layout."""
 PARTIAL_BLOCK_SECONDS = 3_600.0
-"""A partial block is written at this age, because an upload that stops staging blocks counts as abandoned."""
+"""The age at which a partial block is written, because an upload that stops staging blocks counts as abandoned."""
 HASH_INLINE_BYTES_MAX = 64 * 1024
-"""Up to this size, hashing costs less than handing the data to another thread."""
+"""The most data that is hashed on the event loop. Passing so little to a thread would cost more than hashing it."""
 _PLAIN = metrics.counter(
     "dwd.objects.packed.plain", "Object bytes before compression or encryption", "By", needed_by=Audience.PLANNERS
 )
@@ -82,7 +82,7 @@ class Stored:
     blocks: list[StoredBlock] = field(default_factory=list)
     member: BundleMember | None = None
     bundle_key: str = ""
-    """With `member`, locates the object in a shared block, as in `PutObject`."""
+    """The object key that a shared block records as its owner. `PutObject` uses it with `member` to locate the data."""
 
 
 @frozen(kw_only=False)
@@ -315,7 +315,10 @@ class Upload:
         await self._stage(len(self.stored.blocks))
 
     async def _stage(self, count: int) -> None:
-        """Stages the first `count` written blocks. The shard owns them once proposed, unless that certainly failed."""
+        """Records the first `count` written blocks in the shard.
+
+        From then on the shard owns the blocks, unless the proposal definitely failed.
+        """
         list_id = self.stored.staged = self.stored.staged or self._context.meta.random_id()
         batch, position = tuple(self.stored.blocks[:count]), self.stored.staged_blocks
         del self.stored.blocks[:count]
@@ -350,7 +353,7 @@ class Upload:
             raise
 
     async def commit(self, proposing: Callable[[], Awaitable[Receipt]]) -> Receipt:
-        """Works like `commit_or_discard`. If the shared block is closed, rewrites the body alone and retries."""
+        """Commits like `commit_or_discard`. If the shared block is closed, retries with the body in its own block."""
         bundled, member = self._bundled, self.stored.member
         try:
             return await self.commit_or_discard(proposing())

@@ -1,4 +1,7 @@
-"""Memory budgets shared by a process's uploads. Use only `try_take`, because uploads fall back instead of waiting."""
+"""Defines the memory budgets that all uploads of a process share.
+
+Reserve from them only with `try_take`. An upload must not wait for these budgets, and has a fallback if they are full.
+"""
 
 from __future__ import annotations
 
@@ -8,12 +11,12 @@ from dwd.runtime.clock import SystemClock
 from dwd.runtime.resources import memory_bytes
 
 UNCOUNTED_BYTES = 256 * KIB
-"""Every upload may buffer this much, however short memory is."""
+"""The bytes that each upload may buffer without reserving memory."""
 PARTIAL_BYTES_MAX = 256 * MIB
 MEMORY_SHARE = 64
-"""By default, a process's partial blocks use at most the machine's memory divided by this."""
+"""The divisor of the machine's memory that limits a process's default budget for partial blocks."""
 SMALL_UPLOAD_BYTES = MIB
-"""An upload up to this size does not queue behind larger ones."""
+"""The maximum size of a small upload. Small uploads do not queue behind larger ones."""
 SMALL_WRITES_BYTES_MAX = 4 * MIB
 
 DEFAULT_PARTIAL_BYTES = min(PARTIAL_BYTES_MAX, memory_bytes() // MEMORY_SHARE)

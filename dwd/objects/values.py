@@ -27,14 +27,14 @@ class Caller:
     """The identity and request context of a caller of the object API."""
 
     user: str
-    """Empty for anonymous callers, who get only the public access that policies and ACLs grant."""
+    """The user name. It is empty for anonymous callers, who get only the public access that policies and ACLs grant."""
     access_key: str
     admin: bool
     """Whether the caller may act on every bucket as its owner."""
     facts: RequestFacts = field(default=NO_FACTS, compare=False, repr=False)
     """The request properties that policy conditions test."""
     rights: Rights | None = field(default=None, repr=False)
-    """None if the caller has no policies of its own."""
+    """The rights from the caller's own IAM policies, or None if it has no such policies."""
     session_keys: Said | None = field(default=None, compare=False, repr=False)
     """The condition keys of temporary credentials."""
 
@@ -106,12 +106,14 @@ class ObjectHeaders:
 
     content_type: str = CONTENT_TYPE_DEFAULT
     system: Mapping[str, str] = field(default_factory=dict)
-    """cache-control, content-disposition, content-encoding, content-language, expires: lower-case names."""
+    """Standard HTTP headers by lower-case name: cache-control, content-disposition, content-encoding, content-language
+    and expires.
+    """
     user: Mapping[str, str] = field(default_factory=dict)
-    """x-amz-meta-* without the prefix, lower-case names; at most 2 KiB in all."""
+    """The user metadata, at most 2 KiB in total. Names are in lower case, without the x-amz-meta- prefix."""
     tags: Mapping[str, str] = field(default_factory=dict)
     storage_class: str = ""
-    """Empty means STANDARD."""
+    """The object's storage class. An empty string means STANDARD."""
     access: str = ""
     """The encoded owner and ACL. Empty means the bucket's default."""
     lock: Lock | None = None
@@ -137,7 +139,7 @@ class BucketInfo:
     policy: Policy
     created_unix_ms: int
     compression: int = 0
-    """A zstd level; 0: objects are not compressed."""
+    """The zstd compression level, or 0 if objects are not compressed."""
     encryption: Encryption = NOT_ENCRYPTED
     """The default for requests that specify no encryption."""
     versioning: Versioning = Versioning.OFF
@@ -153,7 +155,7 @@ class ObjectInfo:
     etag: str
     modified_unix_ms: int
     headers: ObjectHeaders
-    """Listings include only the storage class and `restored_until_ms`."""
+    """The stored metadata. In listings, it has only the storage class and `restored_until_ms`."""
     checksum: Checksum | None
     part_count: int
     """The number of parts, or 0 if the object was not a multipart upload."""
@@ -164,7 +166,7 @@ class ObjectInfo:
     replaced: bool = False
     """Whether the key already had an object. Only `put` sets it."""
     replication: ReplicationStatus | None = None
-    """Set by `head` and `open` if the bucket has an explicit list of regions."""
+    """The replication status. `head` and `open` set it if the bucket has an explicit list of regions."""
 
 
 @fast_dataclass
@@ -215,7 +217,7 @@ class ListRequest:
     prefix: str = ""
     delimiter: str = ""
     after: str = ""
-    """Only keys (and common prefixes) greater than this."""
+    """The position after which the listing starts. Only greater keys and common prefixes are returned."""
     limit: int = 1_000
 
 
@@ -246,9 +248,9 @@ class UploadInfo:
     initiator: str = ""
     """The user who started the upload. It is set together with `owner`."""
     storage_class: str = ""
-    """Empty means STANDARD."""
+    """The future object's storage class. An empty string means STANDARD."""
     kms: KmsOptions | None = None
-    """Set only by the call that begins the upload."""
+    """The SSE-KMS options. Only `create_upload` sets them."""
 
 
 @frozen
@@ -306,7 +308,7 @@ class UploadPage:
     prefixes: tuple[str, ...]
     truncated: bool
     missing_regions: tuple[str, ...] = ()
-    """These regions did not answer, so the page lacks their uploads."""
+    """The regions that did not respond. Their uploads are missing from the page."""
 
 
 @frozen

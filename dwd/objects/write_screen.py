@@ -27,7 +27,10 @@ PARTS_AT_ONCE = 16
 
 
 def is_screened(context: Context, bucket: str, key: str, headers: ObjectHeaders) -> bool:
-    """Returns whether the object's data must be scanned. Raises PermissionDenied if it may not be written."""
+    """Checks a new object's key and headers, and returns whether its data must be scanned for sensitive content.
+
+    Raises PermissionDenied if the object may not be written.
+    """
     return context.screen is not None and context.screen.admit(bucket, key, headers)
 
 
@@ -79,9 +82,10 @@ async def screen_neighbours(
     *,
     deadline: float,
 ) -> None:
-    """Checks the boundaries of consecutive parts while the customer's key is available. Raises as `screen_edges`.
+    """Scans the boundaries between consecutive SSE-C parts for sensitive data, while the client's key is available.
 
-    Call it after a part is committed. Then at least one of two concurrent parts sees the other.
+    Call it after a part is committed. If two adjacent parts are uploaded concurrently, at least one call then sees
+    both. Raises the errors of `screen_edges`.
     """
     read = partial(read_part, context, bucket, upload, customer_key=customer_key, deadline=deadline)
 

@@ -34,25 +34,30 @@ MAPPED_FROM_BYTES = 8 * MIB
 TRIMMED_FROM_BYTES = 16 * MIB
 """The trim threshold: this much free memory at the top of a heap is released at once."""
 HOLES_BYTES_MAX = 32 * MIB
-"""The heaps are trimmed once they contain more free memory than this."""
+"""The limit on free memory inside the heaps. Above it, the heaps are trimmed."""
 POOL_BYTES_MAX = 192 * MIB
 POOL_MEMORY_SHARE = 64
-"""While large buffers are in demand, the trim threshold and HOLES_BYTES_MAX rise to the pool size.
+"""The divisor of the machine's memory that gives the buffer pool's size, which is at most POOL_BYTES_MAX.
 
-That size is the machine's memory divided by this, and at most POOL_BYTES_MAX.
+While large buffers are in demand, the pool size replaces both the trim threshold and HOLES_BYTES_MAX.
 """
 DEMAND_BYTES_PER_SECOND = 2 * MIB
-"""Large buffers are in demand until SETTLE_SECONDS after they were last allocated at this rate."""
+"""The allocation rate above which large buffers count as in demand. Demand ends SETTLE_SECONDS after the rate falls
+below it.
+"""
 ARENAS_MAX, CORES_PER_ARENA = 4, 4
 LOOK_SECONDS = 2.0
 COLLECT_SECONDS = 600.0
 """The least time between two full garbage collections of a busy process. Each holds the event loop for a moment."""
 GROWTH_BYTES = 2 * MIB
-"""Periodic garbage collection is skipped if the process has grown by less than this since the last one."""
+"""How much the process must have grown since the last garbage collection for a periodic collection to run."""
 BURST_BYTES = 12 * MIB
 SETTLE_SECONDS = 15.0
 QUIET_CPU_SHARE = 0.05
-"""After growth by BURST_BYTES, garbage is collected once CPU use is below this share of a core for SETTLE_SECONDS."""
+"""The share of one core below which the process counts as idle.
+
+If the process has grown by BURST_BYTES, garbage is collected once it has been idle for SETTLE_SECONDS.
+"""
 
 
 class _Mallinfo2(ctypes.Structure):
@@ -117,9 +122,10 @@ def _trim(keep_bytes: int) -> None:
 
 
 def _trim_all_heaps() -> None:
-    """Trims all heaps, including the tops of the threads' heaps, which only a large `free` in each heap releases.
+    """Trims all heaps, including the free memory at the top of each thread's heap.
 
-    New threads get arenas round robin, but only if all are alive together: an ended thread's arena is reused first.
+    Only a large `free` in such a heap releases its top, so temporary threads each free one large buffer. New threads
+    get arenas round robin. They must all be alive at once, because the arena of an ended thread is reused first.
     """
     all_started = threading.Barrier(2 * ARENAS_MAX, timeout=LOOK_SECONDS)
 

@@ -1,11 +1,13 @@
-"""Shares one Vault token for each AppRole among all processes of the cluster, in a record of the control group.
+"""Shares one Vault token per AppRole among all processes of the cluster, through a control group record.
 
-Vault locks a role after five failed logins, and forgets them only after 15 minutes without another. So one process logs
-in at a time, and all learn of a refusal.
+Vault locks a role after five failed logins, and resets that count only after 15 minutes without a failure. Therefore
+only one process logs in at a time, and it records a refused login for the other processes.
 
-Without a quorum, processes use the token that they last saw, and none logs in. Nodes refuse S3 requests then anyway.
+While the control group has no quorum, no process logs in, and each uses the last token that it saw. Nodes refuse S3
+requests during that time anyway.
 
 Hazard: if the control group has a quorum but is full, each process logs in by itself, so objects stay readable.
+
 Source: Vault's manual, "User lockout".
 """
 
@@ -31,7 +33,7 @@ from dwd.net.keys.vault import Transit
 KIND = "vault.login"
 REFUSAL_SECONDS = 16 * 60
 REFUSALS_MAX = 3
-"""After this many secret IDs of one role were refused, only the one that last worked is tried."""
+"""The limit on a role's refused secret IDs. Once it is reached, only the secret ID that last worked is tried."""
 CLAIM_SECONDS, POLL_SECONDS, WAIT_SECONDS = 15, 0.2, 60
 REUSE_SECONDS = 30
 """The minimum age at which a rejected token is replaced.
@@ -123,7 +125,10 @@ class SharedLogins:
             raise Unavailable(vault.KMS_UNAVAILABLE, state.failure)
 
     async def _try_login(self, transit: Transit, role: _Role) -> bool:
-        """Claims the login and performs it. Returns False, after a short wait, if another process is logging in."""
+        """Takes the cluster-wide right to log in, and then logs in to Vault.
+
+        Returns False, after a short wait, if another process is already logging in.
+        """
         state, secret, now = replace(role.state, claimed_unix_ms=0), _digest(transit.secret), self._clock.unix_ms
         is_claimed = self._is_within(role.state.claimed_unix_ms, CLAIM_SECONDS)
         if is_claimed or not await self._save_state(transit, role, replace(state, claimed_unix_ms=now())):
