@@ -1,6 +1,6 @@
 """Limits the bytes in flight with a fair-queuing semaphore. Callers wait for capacity until their deadline.
 
-Rejecting them would make a busy device look broken, which would divert writes and degrade reads. A `line` is a FIFO
+Failing at once would make a busy device look broken, which would divert writes and degrade reads. A `line` is a FIFO
 queue for one request or device. Lines are served round robin, so a line waits for at most one grant to each other line.
 
 Invariants: at most `limit` is held, except by a single larger holder. No line holds more than `of_one_max`. A waiter
@@ -23,9 +23,9 @@ from dwd.base.errors import Busy
 
 WAITING_MAX = 4_096
 LEND_SECONDS = 2.0
-"""After a holder has stalled this long, others may use the bytes that it reserved."""
+"""How long a holder may stall before others may use the bytes that it reserved."""
 LATE_SECONDS = 0.02
-"""The event loop counts as overloaded if a waiter resumes this long after its grant."""
+"""The delay between a grant and its waiter resuming at which the event loop counts as overloaded."""
 
 
 class Lease:

@@ -1,6 +1,6 @@
 """Allocates uninitialized buffers for callers that overwrite them completely.
 
-Their pool is malloc's heap, which `dwd.runtime.allocator` keeps paged in while they are in demand.
+malloc's heap serves as the buffer pool. `dwd.runtime.allocator` keeps it paged in while buffers are in demand.
 Invariant: a buffer is never released explicitly. Its memory is reused only when the last view of it is gone.
 """
 
@@ -14,7 +14,7 @@ from dwd.base.units import GIB, KIB
 from dwd.runtime.files import Buffer
 
 CLEARED_BYTES_MAX = 32 * KIB
-"""Up to this size, clearing costs less than a call through ctypes."""
+"""The largest buffer that is zeroed anyway. Zeroing so little costs less than the ctypes call that avoids it."""
 LARGE_BYTES_MIN = 128 * KIB
 
 _new: Callable[[None, int], bytearray] = ctypes.PYFUNCTYPE(ctypes.py_object, ctypes.c_char_p, ctypes.c_ssize_t)(
@@ -39,7 +39,7 @@ class _Window(ctypes.Array[ctypes.c_ubyte]):
 
 
 class Demand:
-    """Counts the bytes of all large buffers so far. Threads may lose an update, which does no harm."""
+    """Counts the bytes of all large buffers allocated so far. Racing threads may lose an update, which is harmless."""
 
     total_bytes = 0
 
@@ -72,7 +72,7 @@ def allocate_write_once(size: int) -> tuple[memoryview, memoryview]:
 
 
 def detach_views(pieces: list[Buffer]) -> None:
-    """Replaces the pieces with copies if they would keep far more memory alive than their own size."""
+    """Replaces the views in `pieces` with copies if their underlying buffers are much larger, so those can be freed."""
     owners = {id(piece.obj): memoryview(piece.obj).nbytes for piece in pieces if isinstance(piece, memoryview)}
     if sum(owners.values()) > 2 * sum(map(len, pieces)) + LARGE_BYTES_MIN:
         pieces[:] = map(bytes, pieces)

@@ -23,7 +23,7 @@ def notify() -> None:
 
 
 def watch_next(waiter: Callable[[], object]) -> None:
-    """Calls `waiter` once, on the thread of the next change."""
+    """Registers `waiter` to be called once, on the thread that next calls `notify`."""
     _waiters.add(waiter)
 
 

@@ -11,7 +11,8 @@ from dwd.base.errors import DwError
 FAN_OUT_MAX = 256
 """The default concurrency limit.
 
-An unresponsive node holds a slot until its call times out, so a low limit would add up the timeouts of a lost zone.
+It is high because an unresponsive node holds a slot until its call times out. With a low limit, the calls to a lost
+zone would time out one after another.
 """
 
 A = TypeVar("A")

@@ -24,7 +24,7 @@ class Destination:
     task: asyncio.Task[object] | None = None
     due: float = -math.inf
     pause_seconds: float = 0.0
-    """The last pause. The worker sets it to 0 after a success."""
+    """The duration of the last backoff. The worker resets it to 0 after a successful delivery."""
 
     def back_off(self, now: float, first: float, longest: float) -> None:
         self.pause_seconds = backoff.double_pause(self.pause_seconds, first, longest)

@@ -36,16 +36,20 @@ def reload_from_disk(files: Files, path: Path) -> None:
 
 
 def reload_wal(files: Files, database: Path) -> None:
-    """Calls `reload_from_disk` for the WAL of a SQLite database, before its first connection is opened.
+    """Calls `reload_from_disk` for the WAL of a SQLite database. Call it before opening the first connection.
 
-    The database file needs no such care: the WAL stays until a checkpoint has synced its pages there.
+    The database file needs no reload, because SQLite keeps the WAL until a checkpoint has synced its pages to that
+    file.
     """
     if files.exists(wal := Path(f"{database}-wal")):
         reload_from_disk(files, wal)
 
 
 def raise_checkpoint_errors(connection: apsw.Connection, pages: int = CHECKPOINT_PAGES) -> None:
-    """Replaces SQLite's automatic checkpoints, which ignore a failed sync, with checkpoints that fail the commit."""
+    """Installs a WAL checkpoint hook that fails the commit if the checkpoint's sync fails.
+
+    The hook replaces SQLite's automatic checkpoints, which ignore such a failure.
+    """
 
     def checkpoint(committed: apsw.Connection, _schema: str, wal_pages: int) -> int:
         if wal_pages >= pages:

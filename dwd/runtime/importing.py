@@ -1,4 +1,4 @@
-"""Makes the imports of the `dwd` command cheaper. They are most of the time that a daemon needs to start."""
+"""Speeds up the Python imports of the `dwd` command, which take most of a daemon's startup time."""
 
 from __future__ import annotations
 
@@ -9,7 +9,8 @@ from contextlib import ExitStack, contextmanager
 YOUNG_ONLY = (10_000, 1_000_000, 1_000_000)
 """Garbage collector thresholds that collect only young objects.
 
-That frees the discarded first copy of each dataclass with slots, and later imports reuse its memory.
+Python creates each dataclass with slots twice and discards the first class. Young collections free that class, so that
+later imports reuse its memory.
 """
 
 

@@ -1,6 +1,6 @@
-"""Loads ISA-L, which comes with pyeclib, and uses its CRC32C on processors where that is the faster one.
+"""Loads the ISA-L library that ships with pyeclib, and uses its CRC32C if that is faster than google-crc32c.
 
-On a Xeon it takes a third of the time of google-crc32c, and on an EPYC without AVX-512 1.5 times as long.
+On a Xeon, ISA-L takes a third of the time of google-crc32c. On an EPYC without AVX-512, it takes 1.5 times as long.
 """
 
 from __future__ import annotations

@@ -1,4 +1,6 @@
-"""Runs a worker's steps for several devices side by side, so that one that hangs or fails delays no other.
+"""Runs a worker's steps concurrently for several targets, such as devices.
+
+A target that hangs or fails does not delay the others.
 
 Invariant: a target has at most one step under way. A hung disk therefore holds one task, however long it hangs.
 """
@@ -18,14 +20,14 @@ from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import CURRENT_PACE, Progress
 
 WAIT_SECONDS = 1.0
-"""A step that takes longer continues in the background."""
+"""How long `IsolatedSteps.run` waits for a step. A step that takes longer continues in the background."""
 IDLE_SECONDS = 2.0
-"""While other targets have work, an idle target is polled again after this long."""
+"""The polling interval for an idle target while other targets have work."""
 RETRY_SECONDS_MIN, RETRY_SECONDS_MAX = 2.0, 60.0
 PACED_SECONDS_MAX = 6.0
-"""Caps the step time used for pacing, so that a disk catches up soon after a hang."""
+"""The most step time that counts toward the pause after a step. The cap lets a disk catch up soon after a hang."""
 FORGET_SECONDS = 60.0
-"""A slow target that is no longer passed to `run` is forgotten after this long."""
+"""How long a target is remembered as slow after its last step, if it is no longer passed to `run`."""
 
 T = TypeVar("T", bound=Hashable)
 

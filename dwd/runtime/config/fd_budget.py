@@ -1,4 +1,4 @@
-"""How a node divides its file descriptors. `dwd.node.config.descriptors` computes it."""
+"""Defines how many file descriptors each subsystem gets. `dwd.node.config.descriptors` computes the numbers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tells features how this node is installed."""
+"""Describes this node's directories, listeners and processes for the packages in `dwd.features`."""
 
 from __future__ import annotations
 

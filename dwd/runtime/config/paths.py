@@ -6,8 +6,8 @@ identity_dir/  identity.json, certificates, keys (dwd.net.pki.identity)
                restore.sealed      the backup that a first node must still restore; gone once that job has begun
                joining.json        a join in progress, so that a retry keeps the same identity
                devices.json        which device ids this node's directories have held
-               peers.json          addresses of the other nodes, until the control group is reachable: a node whose
-                                   data is gone must still be able to say so
+               peers.json          addresses of the other nodes, until the control group is reachable: a node that
+                                   lost its data needs them to report the loss
                addresses.json      this node's announced address, and those of others that control does not
                                    confirm (dwd.net.discovery)
                removed.json        the cluster removed this node (dwd.node.membership.removal)

@@ -1,4 +1,4 @@
-"""The sections of dwd.toml. Every field says what it is for: `deploy/dwd.toml` is written from these descriptions."""
+"""Defines the sections of dwd.toml. Every field needs a description, from which `deploy/dwd.toml` is generated."""
 
 from __future__ import annotations
 

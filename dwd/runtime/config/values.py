@@ -95,7 +95,10 @@ class Auto:
 
 
 def parse_by_field_type(cls: type[BaseModel], value: object, info: ValidationInfo) -> object:
-    """Parses a string by its field's type: a boolean, an enum, or a number in the unit that ends the field's name."""
+    """Parses a setting's string value as a boolean, enum or number, according to the field's type.
+
+    A number is converted to the unit at the end of the field's name, such as `seconds`.
+    """
     if not isinstance(value, str):
         return value
     name = info.field_name or ""
