@@ -173,7 +173,10 @@ class Appender:
         return wanted
 
     def _undo_write(self, file: File, length: int) -> None:
-        """Truncates the remains of a failed write. If that fails too, the content is unknown and the journal stops."""
+        """Truncates the file to remove the remains of a failed write.
+
+        If truncation fails too, the file's content is unknown, and the journal stops accepting appends.
+        """
         try:
             file.truncate(length)
         except DwError as error:

@@ -32,9 +32,9 @@ from dwd.runtime.files import Buffer
 
 BATCH_ALIGNMENT = 512
 SECTOR_BYTES = 4096
-"""The physical sector size of most disks. The page cache writes no less, even to a disk with smaller sectors."""
+"""The physical sector size of most disks. The page cache writes at least this much, even if sectors are smaller."""
 PADDING_KIND = 4
-"""The frame kind for padding. All releases skip such a last frame, both in volumes and in the Raft log."""
+"""The kind of the padding frame that ends a batch. All releases skip it, both in volumes and in the Raft log."""
 FRAME_BYTES_MAX = 6 * MIB
 """The largest payload. It fits a fragment of a full block, with its header."""
 BATCH_BYTES_MAX = 32 * MIB
@@ -83,7 +83,7 @@ class FrameHeader:
 
 @frozen
 class BatchHead:
-    """The verified head of a batch at `offset`; `end` is where the next one starts."""
+    """The verified headers of a batch and its frames. The batch starts at `offset`, and the next batch at `end`."""
 
     sequence: int
     offset: int
