@@ -22,5 +22,5 @@ class Installation:
     gateway_workers: int
     device_processes: int = 0
     fallbacks: Callable[[], tuple[str, ...]] = tuple
-    """Returns the fallbacks of this process. It may block."""
+    """Returns the slower fallbacks that this process uses because the platform lacks a fast path. It may block."""
     shard_processes: int = 0
