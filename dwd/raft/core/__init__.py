@@ -1,1 +1,4 @@
-"""The Raft state machine of one replica, sans-IO: messages and ticks in, one `Effects` out."""
+"""The Raft algorithm for one replica, without any I/O.
+
+It receives messages and ticks, and returns an `Effects` that lists the I/O for the host to perform.
+"""

@@ -15,9 +15,9 @@ from dwd.base.frozen import frozen
 from dwd.raft.core.quorum import majority
 
 OFF_MS = 500.0
-"""A node whose clock is further than this from the median neither campaigns nor leads."""
+"""The largest tolerated clock skew. A node whose clock is further from the median neither campaigns nor leads."""
 RIGHT_MS = 250.0
-"""A node may lead again once its skew is below this. The gap to OFF_MS prevents flapping."""
+"""The skew below which a node that exceeded OFF_MS may lead again. The gap to OFF_MS prevents flapping."""
 
 
 @frozen
@@ -35,8 +35,9 @@ class ClockSkew:
 
 
 def estimate_skew(own: float, others: Sequence[float], *, voters: int, error_ms: float) -> ClockSkew | None:
-    """Estimates the local clock's skew. Returns None unless it knows at least one other clock, and the clocks of a
-    majority of `voters` (including this node).
+    """Estimates how far the local clock is from the median of all known clocks.
+
+    Returns None if `others` is empty, or if the known clocks, including the local one, are no majority of `voters`.
 
     `error_ms` bounds how far the reading of another clock may be from the truth.
     """

@@ -1,7 +1,9 @@
 """Decides when an entry is committed.
 
-Source: Ongaro & Ousterhout 2014, 5.3, 5.4.2 and figure 8: only entries of the leader's own term are committed by
-counting; those before them follow. The leader counts itself only for what is durable here (thesis 10.2.1).
+The leader counts replicas only for entries of its own term. Committing such an entry also commits all earlier ones. The
+leader counts itself only for entries that are durable on its own disk.
+
+Source: Ongaro & Ousterhout 2014, 5.3, 5.4.2 and figure 8; thesis 10.2.1.
 """
 
 from __future__ import annotations

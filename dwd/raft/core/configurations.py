@@ -32,7 +32,7 @@ class Configurations:
         """`index` is the position of the entry or snapshot that set the current configuration."""
         self.halves = list_voter_sets(self.current)
         self.voters: tuple[ReplicaId, ...] = tuple(sorted({voter for half in self.halves for voter in half}))
-        """In a joint configuration, this includes both the old and the new voters."""
+        """The IDs of all voters. A joint configuration includes both the old and the new voters."""
         self.witnesses: frozenset[ReplicaId] = frozenset(
             m.replica for m in self.current.members if m.role is MemberRole.WITNESS
         )

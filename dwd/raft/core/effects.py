@@ -99,8 +99,10 @@ class Effects:
     """
 
     write: WriteId
-    """A gapless sequence number, starting at 1, to pass to `Node.report_persisted`. A (term, index) pair would be
-    ambiguous: a tail can be replaced, then restored by a third leader, during the first write.
+    """The sequence number of these effects, to pass to `Node.report_persisted`. It starts at 1 and has no gaps.
+
+    A (term, index) pair would not identify a write. While a log tail is being written, a second leader can replace it,
+    and a third leader can restore it.
     """
     hard_state: HardState | None = None
     entries: tuple[Entry, ...] = ()

@@ -134,7 +134,7 @@ def allow_leading(state: State, *, allowed: bool) -> None:
 
 
 def forget_leader(state: State) -> None:
-    """Clears a leader that has been silent for too long, on a replica that cannot campaign."""
+    """Forgets a leader that has been silent for too long. A replica that may not campaign does this instead."""
     state.leader = NO_REPLICA
     read.fail_forwarded_reads(state)
     reset_election_timer(state)
@@ -224,9 +224,10 @@ def _is_lost(state: State, half: Half) -> bool:
 
 
 def become_leader(state: State) -> None:
-    """Becomes leader, starts every peer at the end of the log, and appends a no-op.
+    """Becomes leader, sets every peer's next index to the end of the log, and appends a no-op.
 
-    Only entries of the current term commit by counting (5.4.2), and reads wait for one of them (thesis 6.4).
+    The no-op is needed because a leader counts replicas only for entries of its own term (5.4.2). Reads also wait until
+    such an entry is committed (thesis 6.4).
     """
     if state.role is not Role.CANDIDATE or state.vote != state.replica:
         raise InvariantViolation("only a candidate that voted for itself can win", term=state.term)

@@ -19,7 +19,10 @@ from dwd.raft.core.types import HardState, WriteId
 _T = TypeVar("_T")
 
 COMMIT_LAG_MAX = 1024
-"""The commit index is written along with entries once its durable copy lags this far. This only speeds up restarts."""
+"""How many entries the stored commit index may lag behind before it is written along with the next entries.
+
+Storing the commit index only speeds up restarts.
+"""
 
 
 def has_effects(state: State) -> bool:
@@ -104,7 +107,8 @@ def _take_hard_state(state: State, *, has_entries: bool) -> HardState | None:
 def record_persisted(state: State, write: WriteId) -> None:
     """Marks all effects up to `write` as durable.
 
-    Vote messages that waited for these writes are sent after the hard state is written a second time.
+    Votes and vote requests are sent only after the hard state has been written twice. If these effects included the
+    first write, this schedules the second.
     """
     outbox = state.outbox
     if write > outbox.last_write:
@@ -122,9 +126,10 @@ def record_persisted(state: State, write: WriteId) -> None:
 
 
 def _release_held_votes(state: State, held: list[Message]) -> None:
-    """Releases votes and vote requests whose first write is durable, and drops those from an earlier term.
+    """Queues the votes and vote requests in `held`, after the first write of their hard state is durable.
 
-    The replica's own vote counts immediately, because no peer relies on it. The others wait for the second write.
+    Messages to peers are sent after a second write of the hard state. The replica's own vote counts immediately,
+    because no peer relies on it. Messages from an earlier term are dropped.
     """
     own_vote: VoteReply | None = None
     for message in held:

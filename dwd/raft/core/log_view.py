@@ -1,4 +1,6 @@
-"""The core's view of the log: cached recent entries, the term of every index since compaction, and the durable index.
+"""The Raft core's in-memory view of the log.
+
+It holds the recent entries, the term of every index since compaction, and the last durable index.
 
 The newest entries are cached. Durable, applied ones are evicted above a byte limit and are fetched from
 the log store when a slow follower needs them. Terms are kept as runs (first index, term), one per election. Any
@@ -72,7 +74,7 @@ class LogView:
         self.stable = LogIndex(0)
         """The last index that is locally durable and has not been truncated since."""
         self.unwritten = self.cache_first
-        """The first index that was not handed out for writing."""
+        """The index of the first entry that `take_unwritten` has not returned yet."""
 
     def term_of(self, index: int) -> Term | None:
         """Returns the term at `index`, or None below the compacted position or past the end."""
@@ -193,7 +195,7 @@ class LogView:
         return limit_to_bytes(chosen, bytes_max)
 
     def may_equal(self, entry: Entry) -> bool:
-        """Returns False only if a different entry is cached at the same index."""
+        """Returns whether `entry` equals the cached entry at its index, or True if that index is not cached."""
         offset = entry.index - self.cache_first
         return not 0 <= offset < len(self._entries) or self._entries[offset] == entry
 

@@ -10,7 +10,10 @@ from dwd.base.ids import LogIndex, ReplicaId, Term
 from dwd.raft.core.types import NO_REPLICA, ZERO_INDEX, Entry, ReadId, SnapshotMeta
 
 Report = tuple[tuple[ReplicaId, LogIndex], ...]
-"""The responsive learners below a relay, each with its last index (`relay.py`)."""
+"""The responsive learners in a relay's subtree, each with its last log index.
+
+A relay is a replica that forwards the leader's log to learners (`relay.py`).
+"""
 
 
 @frozen
@@ -24,7 +27,10 @@ class VoteRequest:
     last_index: LogIndex
     last_term: Term
     transfer: bool = False
-    """The leader requested this election (TimeoutNow), so voters may vote although it is alive (thesis 4.2.3)."""
+    """Whether the leader requested this election with TimeoutNow.
+
+    If so, voters may grant their vote even though the leader is alive (thesis 4.2.3).
+    """
 
 
 @frozen
@@ -75,7 +81,8 @@ class AppendReply:
 class Heartbeat:
     """Keeps a follower from campaigning, and tells it the commit index.
 
-    `commit` never exceeds what the target is known to match. `round` numbers leadership confirmations.
+    `commit` never exceeds the target's known match index. `round` numbers the heartbeat rounds with which the leader
+    confirms that it still leads.
     """
 
     source: ReplicaId
@@ -84,13 +91,13 @@ class Heartbeat:
     commit: LogIndex
     round: int
     held: LogIndex = ZERO_INDEX
-    """A witness may discard entries up to this index, because enough data voters have them (`witness.py`)."""
+    """The index up to which a witness may discard entries, because enough other voters store them (`witness.py`)."""
     leader: ReplicaId = NO_REPLICA
     """The leader on whose behalf a relay sends this message, or 0 if the leader sends it."""
     fan_out: int = 0
     """The relay tree's fan-out, or 0 if the leader replicates to every member directly."""
     roll_call: bool = False
-    """Asks the receiver to report the responsive learners below it."""
+    """Whether the receiver should report which learners in its part of the relay tree are responsive."""
 
 
 @fast_dataclass
@@ -100,9 +107,9 @@ class HeartbeatReply:
     term: Term
     round: int
     reluctant: bool = False
-    """The sender currently has trouble writing and should not be made leader."""
+    """Whether the sender currently has trouble writing, and so should not be made leader."""
     lease: bool = False
-    """The sender will vote for nobody else within the shortest election timeout (`lease.py`)."""
+    """Whether the sender promises not to vote for another replica within the minimum election timeout (`lease.py`)."""
     below: Report = ()
 
 
@@ -123,10 +130,13 @@ class ReadRequest:
 
 @fast_dataclass
 class ReadReply:
-    """Answers a ReadRequest. `refused` with index 0 means that leadership was not confirmed, so the reader retries.
+    """Answers a ReadRequest.
 
-    `refused` with an index goes only to a reader with an unverified log tail. Leadership was not confirmed, but that
-    reader's unverified vote helped elect this leader.
+    `refused` means that the leader could not confirm its leadership. `index` is then normally 0, and the reader
+    retries.
+
+    A refusal carries an index in one case only: the reader may have lost its log tail, and its vote in that state
+    helped elect this leader (`unverified_tail`).
     """
 
     source: ReplicaId
@@ -139,7 +149,7 @@ class ReadReply:
 
 @frozen
 class SnapshotOffer:
-    """Tells a target that is too far behind the log to fetch this snapshot from the sender's node."""
+    """Tells the target to fetch this snapshot from the sender's node. It lags too far to catch up from the log."""
 
     source: ReplicaId
     target: ReplicaId

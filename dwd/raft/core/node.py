@@ -171,7 +171,7 @@ class Node:
 
     @property
     def uses_relays(self) -> bool:
-        """Whether this replica is in a relay tree, where messages also report on other replicas."""
+        """Whether this replica is part of a relay tree. Its messages may then also carry other replicas' progress."""
         return self._state.tree is not None or self._state.in_tree
 
     def campaign_early(self) -> None:
