@@ -264,7 +264,7 @@ class Node:
         return quiescence.is_steady(self._state)
 
     def record_leader_silence(self, ticks: int) -> None:
-        """Tells a follower that was not ticked that its leader has been silent for at least `ticks`."""
+        """Tells a quiescent follower, which gets no ticks, that its leader has been silent for at least `ticks`."""
         quiescence.record_leader_silence(self._state, ticks)
 
     def evict_applied_entries(self) -> None:

@@ -9,7 +9,10 @@ from dwd.base.units import MIB
 
 @frozen
 class NodeOptions:
-    """A replica's settings. Durations are in ticks. `tick_ms` only scales the 200 ms priority stagger and the lease."""
+    """A replica's settings.
+
+    Durations are in ticks. `tick_ms` is used only to convert STAGGER_MS to ticks, and the lease duration to seconds.
+    """
 
     tick_ms: int = 100
     election_ticks_min: int = 10
@@ -26,7 +29,7 @@ class NodeOptions:
     inflight_bytes_max: int = 8 * MIB
     """The limit on unacknowledged appends to one peer."""
     uncommitted_bytes_max: int = 32 * MIB
-    """Proposals past this are refused with Busy `raft.uncommitted_full`."""
+    """The size limit for uncommitted entries. Further proposals are refused with Busy `raft.uncommitted_full`."""
     apply_bytes_max: int = 16 * MIB
     """The size limit for committed entries that were passed to the host and not yet reported as applied."""
     cache_bytes_max: int = 8 * MIB
@@ -40,9 +43,9 @@ class NodeOptions:
     thrifty_reads: bool = False
     """Confirms reads with the fewest voters needed (`thrift.py` and `read.py`)."""
     caught_up_entries: int = 64
-    """A learner this close to the leader's commit index may be promoted (thesis 4.2.1)."""
+    """How many entries a learner may lag behind the commit index and still be promoted (thesis 4.2.1)."""
     relay_above: int = 50
-    """In groups with more members than this, learners relay the log through a tree (`relay.py`)."""
+    """The group size above which learners forward the log to each other through a tree (`relay.py`)."""
     relay_fan_out: int = 16
 
     def __post_init__(self) -> None:
@@ -67,7 +70,7 @@ class NodeOptions:
 
 
 STAGGER_MS = 200
-"""Candidates that know their leader is gone start within this time, the highest priority first."""
+"""The period over which voters spread their campaigns after losing the leader. The highest priority goes first."""
 UNCOMMITTED_FULL = "raft.uncommitted_full"
 TRANSFERRING = "raft.transferring"
 APPEND_OVERHEAD_BYTES = 64

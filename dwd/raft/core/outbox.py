@@ -1,8 +1,8 @@
 """Buffers the core's output until the host takes it, and tracks the writes in flight.
 
-A vote or candidacy is written twice, in separate log batches, before it is sent. Recovery may truncate the last batch
-without knowing whether it was synced, so that batch must not hold a promise's only copy. Acknowledged entries can be
-fetched again, but a vote cannot (`unverified_tail`).
+A vote or candidacy is written twice, in separate log batches, before it is sent. After a crash, recovery may truncate
+the last batch without knowing whether it was synced. That batch must therefore never hold the only record of a sent
+vote. Acknowledged entries can be fetched again, but a vote cannot (`unverified_tail`).
 """
 
 from __future__ import annotations

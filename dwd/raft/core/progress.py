@@ -13,7 +13,7 @@ from dwd.raft.core.options import NodeOptions
 from dwd.raft.core.status import ProgressState
 
 STALLED_ROUNDS_MAX = 2
-"""An Append counts as lost after this many ticks in which the peer answers heartbeats but makes no progress.
+"""How many ticks a peer may answer heartbeats without making progress before its Append counts as lost.
 
 Ticks are counted instead of replies, because reads cause many replies per tick.
 """
@@ -51,7 +51,7 @@ class Progress:
         self.inflight_bytes = 0
         self.stalled_rounds = 0
         self.stall_due = False
-        """A tick has passed since `stalled_rounds` last increased, so the next heartbeat reply may increase it."""
+        """Whether the next heartbeat reply may increase `stalled_rounds`. This allows one increase per tick."""
         self.commit_sent = LogIndex(0)
         self.acked_round = 0
         self.promised_round = 0
@@ -61,7 +61,7 @@ class Progress:
         self.reluctant = False
         """The peer reported that it should not lead for now."""
         self.spared = False
-        """The last commit did not need this peer, so its appends may be delayed (`thrift.py`)."""
+        """Whether appends to this peer may be delayed, because the last commit did not need it (`thrift.py`)."""
         self.reading = False
         """The peer requested a read in this heartbeat interval, so it needs entries promptly."""
 
@@ -105,7 +105,10 @@ class Progress:
         return True
 
     def probe(self, following: int) -> None:
-        """Switches to one Append at a time, starting at `following` but never at or before the match index."""
+        """Switches to sending one Append at a time.
+
+        The next index becomes `following`, or the match index plus one if that is higher.
+        """
         self._switch_state(ProgressState.PROBE)
         self.next = LogIndex(max(following, self.match + 1))
 

@@ -1,4 +1,6 @@
-"""Decides when a group may quiesce, which stops its heartbeats, and resets a replica's timers when it wakes.
+"""Decides when an idle group may quiesce, that is, stop ticking and sending heartbeats.
+
+This module also resets a replica's timers when the group wakes.
 
 A leader may quiesce once nothing is in flight, and every member not known to be down has applied the whole log.
 Otherwise nobody would notice a lagging member. A follower agrees only at exactly that position. The host does not call

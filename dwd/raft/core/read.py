@@ -95,7 +95,11 @@ def receive_read_request(state: State, request: ReadRequest) -> None:
 
 
 def _confirms_leader(state: State, request: ReadRequest) -> bool:
-    """Returns whether the request alone proves that the commit index is recent enough for its read."""
+    """Returns whether the leader may answer this read request without a heartbeat round.
+
+    With `thrifty_reads`, the request counts as its sender's heartbeat reply. That suffices if the sender and the leader
+    form a quorum.
+    """
     return (
         state.options.thrifty_reads
         and not request.doubtful
@@ -237,10 +241,10 @@ def _pass_on(state: State, waiting: WaitingRead) -> None:
 
 
 def _start_request(state: State) -> None:
-    """Sends one request for all waiting reads, unless one is in flight.
+    """Sends one request for all waiting reads, unless a request is in flight.
 
-    A request with only relayed reads gets a fresh ID. Learners reuse their IDs on retry, so a late reply could
-    otherwise answer reads that arrived after it.
+    The request uses the ID of a local read, or a random ID if all reads came from learners. It must not use a learner's
+    ID, because learners reuse their IDs on retry. A late reply could then answer reads that arrived after it.
     """
     reads = state.peer_reads
     if reads.joined or not reads.waiting:

@@ -1,7 +1,9 @@
 """Handles an Append on a follower or learner.
 
-Source: Ongaro & Ousterhout 2014, figure 2 (AppendEntries), 5.3; conflicts are answered with the last position at or
-before them whose term is not above the leader's, so that a whole term is skipped at a time (5.3 end).
+If the logs conflict, the reply names the last earlier position where they could match. That is the last entry up to
+`previous_index` whose term is at most `previous_term`. The leader can thus skip a whole term at a time.
+
+Source: Ongaro & Ousterhout 2014, figure 2 (AppendEntries), 5.3.
 """
 
 from __future__ import annotations

@@ -38,7 +38,7 @@ def receive_append_reply(state: State, reply: AppendReply) -> None:
 
 
 def _handle_rejection(state: State, progress: Progress, reply: AppendReply) -> None:
-    """Probes at the last position where the logs can match.
+    """Handles a rejected Append by probing the peer at the last position where the two logs can match.
 
     A replica with an unverified tail also rejects, and reports its position. Replication continues from there. If that
     position has not changed, the next probe waits for a heartbeat.

@@ -1,5 +1,6 @@
-"""Decides which peers a replica replicates to. In a large group, the leader serves only the voters and the top of a
-tree of learners.
+"""Decides which peers a replica sends the log to.
+
+In a large group, the learners form a tree. The leader then sends only to the voters and to the tree's first level.
 
 A relay is a learner with children in that tree (`tree.py`). It replicates to them like a leader (`replicate.py`,
 `snapshot.py`), and batches their reads with its own (`read.py`). It reports upstream which learners respond
@@ -21,7 +22,10 @@ from dwd.raft.core.tree import Tree
 from dwd.raft.core.types import NO_REPLICA, Role
 
 REPORTS_A_TIMEOUT = 3
-"""How often a relay is asked to report per minimum election timeout, if heartbeats are frequent enough."""
+"""How many times per minimum election timeout a relay is asked to report its responsive learners.
+
+The request is part of a heartbeat, so infrequent heartbeats lower this rate.
+"""
 
 
 def update_targets(state: State) -> None:

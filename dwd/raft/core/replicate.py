@@ -54,7 +54,7 @@ def _replicate_to(state: State, replica: ReplicaId, progress: Progress) -> None:
 
 
 def _send_empty(state: State, replica: ReplicaId, progress: Progress) -> None:
-    """Sends an empty Append, either as a probe or to announce a commit that no later Append will carry."""
+    """Sends an empty Append if one is needed to probe the peer, or to tell an idle peer the new commit index."""
     commit = min(state.commit, progress.match)
     if progress.state is ProgressState.PROBE or (progress.commit_sent < commit and not progress.inflight):
         previous_term = state.log.term_of(progress.next - 1)

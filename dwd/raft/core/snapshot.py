@@ -96,7 +96,10 @@ def adopt_replaced_machine(state: State, meta: SnapshotMeta) -> tuple[tuple[LogI
 
 
 def finish_transfer(state: State, replica: ReplicaId, *, ok: bool) -> None:
-    """Resumes probing after a transfer: from the snapshot on success, otherwise from the match index."""
+    """Resumes probing a peer after a snapshot transfer.
+
+    Probing starts after the snapshot's index if the transfer succeeded, and after the peer's match index otherwise.
+    """
     progress = state.progress.get(replica)
     if progress is not None and progress.state is ProgressState.SNAPSHOT:
         progress.probe(state.log.base.index + 1 if ok else progress.match + 1)

@@ -64,11 +64,14 @@ class Timers:
     patience: int = 0
     heartbeat: int = 0
     hurry: int = 0
-    """While positive, the leader is known to be gone, so this replica votes at once and uses a short timeout."""
+    """The ticks left in which the group is known to have no leader.
+
+    During this time, the replica votes at once and uses a short election timeout.
+    """
     gone: ReplicaId = NO_REPLICA
     """The most recently lost leader. Candidates do not wait for it to campaign first."""
     quiet: int = 0
-    """While positive, this replica does not vote, since it may have granted a lease before restarting (`lease.py`)."""
+    """The ticks left until this replica may vote. It may have granted a lease before it restarted (`lease.py`)."""
     lateness: int = 0
     """A score that grows while ticks arrive late, and falls while they are on time (`tick.py`)."""
 
@@ -86,24 +89,24 @@ class State:
     commit: LogIndex
     applied: LogIndex
     handed: LogIndex
-    """The last index handed out for applying."""
+    """The index of the last entry that was passed to the host to be applied."""
     doubt: UnverifiedTail | None
     witness: bool = False
     """Whether this replica is a witness, which has no state machine (`witness.py`)."""
     needed: bool = False
-    """On a witness, whether a data voter needs entries from this log to win an election."""
+    """Whether this witness may campaign, because a regular voter needs entries from its log to win an election."""
     held: LogIndex = ZERO_INDEX
-    """On a witness, the index that enough data voters have stored, according to the leader."""
+    """The index up to which this witness may discard its log. The leader reports that enough voters store it."""
     clock: Clock | None = None
     """Used only for leases."""
     role: Role = Role.FOLLOWER
     may_lead: bool = True
-    """False while the host distrusts this replica's state or clock. Its vote still counts."""
+    """Whether this replica may lead. It may not while the host distrusts its state or clock, but it still votes."""
     leader: ReplicaId = NO_REPLICA
     feeder: ReplicaId = NO_REPLICA
     """The upstream replica, either the leader or a relay. Replies and read requests go there."""
     may_relay: bool = True
-    """False while any member may run a release without relay support."""
+    """Whether relays may be used. It is False while any member may run a release without relay support."""
     fan_out: int = 0
     """The relay tree's fan-out, from the last heartbeat."""
     tree: Tree | None = None
@@ -116,7 +119,7 @@ class State:
     outbox: Outbox = field(default_factory=Outbox)
     votes: dict[ReplicaId, VoteReply] = field(default_factory=dict)
     sworn: frozenset[ReplicaId] = frozenset()
-    """On a leader, the replicas with unverified tails whose votes elected it."""
+    """The replicas whose votes elected this leader while their log tails were unverified (`unverified_tail.py`)."""
     progress: dict[ReplicaId, Progress] = field(default_factory=dict)
     """The peers that this replica replicates to. On a leader, these are all members not served by a relay."""
     term_start: LogIndex = ZERO_INDEX
@@ -125,15 +128,18 @@ class State:
     feed: bool = False
     """On a leader or relay, whether there may be something to send to peers."""
     owed: LogIndex = ZERO_INDEX
-    """Entries up to this index are sent even to voters whose appends are delayed (`thrift.py`)."""
+    """The index up to which entries must be sent now, even to voters whose appends are delayed (`thrift.py`)."""
     raced_after: LogIndex = ZERO_INDEX
-    """The leader delays no appends until an entry after this index is committed."""
+    """The last log index at the time when the leader began to measure which voters are fastest (`thrift.py`).
+
+    The leader delays no appends until a later entry is committed.
+    """
     leader_reads: LeaderReads = field(default_factory=LeaderReads)
     transfer: Transfer | None = None
     transfer_rest: int = 0
-    """Ticks until this leader may hand over on its own initiative."""
+    """The ticks left until this leader may start an automatic leadership transfer."""
     lease_barred: bool = False
-    """TimeoutNow was sent in this term, which invalidates the term's leases."""
+    """Whether leases are invalid for the rest of this term, because this leader has sent TimeoutNow."""
     hindered: bool = False
     """This node could not write at the last tick."""
     offer: SnapshotOffer | None = None

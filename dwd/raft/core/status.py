@@ -56,8 +56,10 @@ class NodeStatus:
     configuration_pending: bool = False
     """The entry at `configuration_index` is not committed yet."""
     tail_doubt: bool
-    """The log tail is unverified. This replica's vote counts only in a unanimous election, and it acknowledges nothing
-    until a leader confirms its log. If this persists, the group has lost quorum (`unverified_tail`).
+    """Whether the log tail is unverified, so the log may lack entries that this replica acknowledged.
+
+    Until a leader confirms the log, the replica acknowledges nothing, and its vote counts only in a unanimous election.
+    If this persists, the group has lost quorum (`unverified_tail`).
     """
     uncommitted_bytes: int
     witness: bool
@@ -66,4 +68,4 @@ class NodeStatus:
     transferring: ReplicaId
     """The target of the running leadership transfer, or 0."""
     peers: tuple[PeerStatus, ...]
-    """Empty unless this replica is the leader."""
+    """The replication status of each peer. It is empty unless this replica is the leader."""
