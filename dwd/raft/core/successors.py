@@ -15,7 +15,7 @@ from dwd.raft.core.types import Member, MemberRole
 
 
 def may_lead(state: State, member: Member) -> bool:
-    """Returns whether the member is a voter with data, remains a voter, and has a priority above 0."""
+    """Returns whether the member may lead: it is a voter with a priority above 0, not a witness, and not leaving."""
     return member.role is MemberRole.VOTER and member.priority > 0 and member.replica in state.configurations.halves[0]
 
 

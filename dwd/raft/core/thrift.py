@@ -1,4 +1,4 @@
-"""Sends immediately only to the fastest majority, to save messages and syncs.
+"""Saves messages and disk syncs by contacting only the fastest majority of voters at first.
 
 **Appends.** A voter that the last commit did not need is `spared`: it gets its entries in one Append at the next tick.
 After each heartbeat interval, one Append goes to all voters to find the fastest again. Commit index updates wait for
@@ -85,7 +85,7 @@ def stop_delaying(state: State) -> None:
 
 
 def forms_quorum(state: State, asker: ReplicaId, others: Collection[ReplicaId]) -> bool:
-    """Returns whether this leader, the replica that requested a read, and `others` form a quorum."""
+    """Returns whether this leader, `asker` and `others` form a quorum. `asker` is the replica that wants to read."""
     own = state.replica
     return holds_majority(state.configurations.halves, lambda voter: voter in (own, asker) or voter in others)
 

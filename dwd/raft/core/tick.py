@@ -17,10 +17,13 @@ HINDERED_PATIENCE = 3
 
 
 PROOF_HEARTBEATS = 2
-"""After a process pause, a leader must hear from a majority within this many heartbeat intervals."""
+"""How many heartbeat intervals a leader has to hear from a majority after its process was paused."""
 
 BUSY_PATIENCE = 3
-"""The check-quorum timeout multiplier while ticks keep arriving late, because replies may be queued locally."""
+"""The factor by which a busy leader extends its check-quorum timeout.
+
+A leader is busy while its ticks keep arriving late. Its peers' replies may then be waiting in local queues.
+"""
 LATE_TICK, BUSY_LATENESS, LATENESS_MAX = 4, 10, 40
 """The scoring of `Timers.lateness`. A late tick adds LATE_TICK, and a punctual tick subtracts 1.
 

@@ -22,7 +22,7 @@ from dwd.raft.core.successors import iter_successors, may_lead, pick_best_succes
 from dwd.raft.core.types import NO_REPLICA, Role
 
 REST_TIMEOUTS = 10
-"""After a failed transfer, the leader starts no automatic one for this many election timeouts."""
+"""How many election timeouts the leader waits after a failed transfer before it starts an automatic one."""
 
 
 def begin(state: State, target: ReplicaId | None) -> None:

@@ -1,4 +1,4 @@
-"""The shape of a large group's relay tree, and the reports on the learners below one replica.
+"""Arranges a large group's learners in a relay tree, and tracks the progress of those below one replica.
 
 Learners are ordered by replica ID, as in a heap. The leader replicates to the first `fan_out`, and the children of
 position p start at (p + 1) * fan_out. Voters are not in the tree, so elections do not change it.
@@ -29,7 +29,10 @@ class Distant:
 
 
 class Tree:
-    """The subtree below one replica in one term. `leader` is the relay's leader, or 0 on the leader itself."""
+    """The part of the relay tree below one replica, valid for one term.
+
+    `leader` is the group's leader if this replica is a relay, and 0 if it is the leader itself.
+    """
 
     __slots__ = ("asked", "children", "configuration", "distant", "fan_out", "leader", "ticks")
 

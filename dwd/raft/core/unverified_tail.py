@@ -1,4 +1,7 @@
-"""Handles an unverified log tail: recovery truncated the last batch, which may have been synced and acknowledged.
+"""Protects a group from a replica that may have lost the end of its log.
+
+After a crash, recovery may truncate the last batch, although it may have been synced and acknowledged. The replica's
+log tail is then called unverified.
 
 Such a replica may lack entries that it acknowledged. It cannot lack a vote, because a vote is sent only after its
 second write (`outbox.py`). Until its tail is verified, it accepts entries but acknowledges none, confirms no round of
@@ -42,7 +45,7 @@ def mark_verified(state: State) -> None:
 
 
 def reset_confirmation(state: State) -> None:
-    """Forgets the answer of an earlier term's leader, which does not count in this term."""
+    """Discards the confirmation of the log tail when the term changes, because the new leader must confirm it."""
     if state.doubt is not None:
         state.doubt.request = None
         state.doubt.confirm_at = None

@@ -1,4 +1,4 @@
-"""The state of reads that wait for a heartbeat round on the leader, or for the leader's reply elsewhere."""
+"""Holds pending reads. A leader's reads wait for a heartbeat round, and a follower's for the leader's reply."""
 
 from __future__ import annotations
 
@@ -57,4 +57,4 @@ class PeerReads:
     """A request went out since the last tick."""
     request_ticks: int = 0
     told: LogIndex = ZERO_INDEX
-    """The last read index received. It is committed, even if the reply arrived before the entries."""
+    """The last read index received. Entries up to it are known to be committed, even if they arrive later."""

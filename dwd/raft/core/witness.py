@@ -35,7 +35,10 @@ def is_interim_leader(state: State) -> bool:
 
 
 def record_rejected_candidate(state: State, candidate: ReplicaId) -> None:
-    """Allows this replica to campaign after it rejected a data voter that needs entries from its log."""
+    """Notes that this replica refused to vote for `candidate`, whose log is outdated.
+
+    If the candidate is a regular voter, a witness or priority 0 voter may now campaign, to supply the missing entries.
+    """
     member = state.configuration.find(candidate)
     if member is not None and member.role is MemberRole.VOTER and member.priority > 0 and is_interim_leader(state):
         state.needed = True

@@ -36,7 +36,8 @@ GATHER_SECONDS = 0.1
 CONTROL_GATHER_SECONDS = 0.02
 """The control group's batching delay.
 
-It is shorter because nodes use their local control state without a linearizable read, which would end the delay.
+A linearizable read ends the delay early, but nodes read their local control state without one. This delay is therefore
+shorter than GATHER_SECONDS.
 """
 GATHER_ENTRIES = 128
 """A batch starts without delay once this many entries are queued."""
@@ -69,9 +70,9 @@ class Applier:
         self.applied = applied
         self.refusal: NoSpace | Busy | None = None
         self.refused_at = float("-inf")
-        """When the refusal began, in monotonic seconds."""
+        """When applying first failed with the error in `refusal`, in monotonic seconds."""
         self._halted = machine.quarantined() is not None
-        """A quarantined state machine applies nothing. Entries stay queued until a snapshot replaces it."""
+        """Whether applying is suspended. In quarantine, entries stay queued until a snapshot replaces the state."""
         self._is_costly = machine.expects_costly_entries if isinstance(machine, CostlyEntries) else None
         self._group = group
         self._lane = lane
@@ -131,7 +132,7 @@ class Applier:
         self._start_batch()
 
     def rest(self) -> None:
-        """Queues closing the machine's files, without waiting. The next use reopens them."""
+        """Closes the state machine's files in the background. The next use reopens them."""
         if not self._closed:
             self._open_machines.mark_closed(self)
             self._lane.submit(self.machine.rest).add_done_callback(self._on_files_closed)

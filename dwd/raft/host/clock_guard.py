@@ -49,7 +49,10 @@ JUMP_SECONDS = 5.0
 
 @frozen
 class ClockStatus:
-    """The local clock's offset from the median. It is positive if ahead, and None without a quorum of clocks."""
+    """The local clock's skew.
+
+    `offset_seconds` is the offset from the median clock, positive if ahead. It is None without a quorum of clocks.
+    """
 
     offset_seconds: float | None
     off: bool
@@ -112,7 +115,7 @@ class ClockGuard:
         return int(ahead + self._clock.monotonic() * 1000)
 
     def should_poll(self, node: NodeId) -> bool:
-        """Returns whether to poll the node: always, unless the local clock is trusted and the sample is recent."""
+        """Returns whether to poll the node's clock. No poll is due if the sample is recent and our clock is trusted."""
         sample = self._samples.get(node)
         trusted = not self.off and self._jumped_at is None and self._skew is not None and self._skew.right
         renew_seconds = RENEW_SECONDS + QUIET_SECONDS * self.is_quiet
@@ -181,7 +184,10 @@ class ClockGuard:
         return self._clock.unix_ms() - self._clock.monotonic() * 1000
 
     def _measure_offset(self) -> float:
-        """Returns the wall clock minus the monotonic clock. It records a jump, and accepts gradual drift."""
+        """Returns the wall clock minus the monotonic clock, in milliseconds.
+
+        A sudden change of this offset is recorded as a clock jump. Gradual drift is accepted.
+        """
         ahead = self._read_wall_offset_ms()
         if self._jumped_at is None:
             if not self._peers or abs(ahead - self._trusted_offset_ms) <= OFF_MS:

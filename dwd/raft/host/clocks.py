@@ -91,12 +91,12 @@ class ClockProbe:
         self._guard.is_quiet = now < self._quiet_at + RENEW_SECONDS
 
     def _on_clock_jump(self) -> None:
-        """Keeps all nodes active until they have polled their peers again, since most clocks may have jumped."""
+        """Wakes the cluster so that every node polls its peers' clocks again. Other clocks may have jumped too."""
         self._engine.quiet.resume(seconds=RENEW_SECONDS + PROBE_SECONDS)
         self._poll_now.set()
 
     def _list_peers(self) -> list[NodeId]:
-        """Returns the other voters of this node's groups. In a relay tree, neighbors are used instead."""
+        """Returns the nodes whose clocks to poll: the other voters of this node's groups, or relay tree neighbors."""
         nodes: set[NodeId] = set()
         for replica in self._engine.replicas.values():
             nodes.update(reference_nodes(replica))

@@ -24,7 +24,7 @@ from dwd.raft.status import CompactionReport
 _log = structlog.get_logger("dwd.raft")
 
 RETRY_SECONDS = 5.0
-"""The delay after a checkpoint that a long read or a full disk prevented."""
+"""The delay before retrying a checkpoint that failed because of a long read or a full disk."""
 
 
 class Compaction:
@@ -138,7 +138,10 @@ class Compaction:
         return min([durable, *needed] if copied is None else [durable, copied, *needed])
 
     def _choose_index(self, replica: Replica, durable: LogIndex, *, pinned: bool) -> LogIndex:
-        """Returns `durable` minus the tail kept for followers, which is limited in entries and estimated bytes."""
+        """Returns the index to compact up to, leaving some entries before `durable` for lagging followers.
+
+        Both the number and the estimated size of those entries are limited.
+        """
         first = replica.get_compacted_index()
         entry_count = max(1, replica.core.status().last - first)
         mean_bytes = max(1, self._log.bytes_held(replica.group) // entry_count)
@@ -152,5 +155,8 @@ class Compaction:
 
 
 def _cap_for_witness(replica: Replica, durable: LogIndex) -> LogIndex:
-    """Caps the index so that a witness keeps entries that too few data voters have, regardless of log size."""
+    """Lowers `durable` on a witness to the index that enough regular voters have stored.
+
+    The witness must keep all later entries, however large its log grows.
+    """
     return LogIndex(min(durable, replica.core.status().held)) if replica.witness else durable

@@ -136,7 +136,7 @@ class Copies:
         )
 
     def find_oldest_index(self, group: GroupId, *, sending: bool = False) -> LogIndex | None:
-        """Returns the index of the group's oldest copy, whose receiver needs the log from there.
+        """Returns the log index of the group's oldest snapshot copy. Its receiver will need all later entries.
 
         With `sending`, only copies that are being transferred count.
         """
