@@ -18,13 +18,13 @@ SAMPLES_MAX = 2_048
 SAMPLES_MIN = 16
 BAD_WRITES_MIN = 3
 HEARD_SECONDS = 5.0
-"""Older reports of peers are ignored."""
+"""The maximum age of a peer's latency report. Older reports are ignored."""
 LOOKS_TO_SLOW = 5
 LOOKS_TO_SOUND = 30
 PEERS_FACTOR = 5.0
-"""A disk this many times slower than the median of its peers is slow, whatever the limit."""
+"""How many times slower than its peers' median a disk must be to count as slow, even below the latency limit."""
 PEERS_FLOOR_SECONDS = 0.1
-"""`PEERS_FACTOR` applies only to writes that take at least this long."""
+"""The minimum write latency at which a disk can count as slow because of `PEERS_FACTOR`."""
 BETTER_FACTOR = 2.0
 
 

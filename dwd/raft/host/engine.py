@@ -289,9 +289,10 @@ class Engine:
         self._on_tick(now)
 
     def _pulse_if_due(self) -> None:
-        """Runs a pulse, the infrequent wake-up that replaces ticks in an idle cluster, if one is due.
+        """Does the periodic work of an idle cluster, if it is due.
 
-        A pulse advances leaders by one heartbeat interval, and other replicas by at most one tick.
+        An idle cluster replaces ticks with a less frequent heartbeat exchange, called a pulse. A pulse advances leaders
+        by one heartbeat interval, and other replicas by at most one tick.
         """
         self._tick_due = False
         now = self._clock.monotonic()

@@ -21,7 +21,7 @@ from dwd.raft.core.types import NO_REPLICA, Configuration, Role
 
 PATIENCE_TICKS = 10
 NOT_YET = frozenset({"raft.not_caught_up", "raft.no_heir"})
-"""Error codes that may clear at the next heartbeat."""
+"""The error codes for which starting a transfer is retried, because the next heartbeat may remove the cause."""
 
 
 @dataclass(slots=True, kw_only=True)

@@ -43,9 +43,12 @@ from dwd.raft.transport import NODES, Activity, Beat, Nap, NapReply, Transport
 LOOK_TICKS = 5
 """The interval between scans for idle groups."""
 ASK_TICKS_SHARE = 3
-"""The leader waits at most 1/ASK_TICKS_SHARE of the minimum election timeout for agreement, so no member campaigns."""
+"""The divisor of the minimum election timeout that gives how long a leader waits for consent to hibernate.
+
+The leader sends no heartbeats meanwhile, so the wait must end before any member would campaign.
+"""
 DEAD_TIMEOUTS = 3
-"""After this many election timeouts of silence, groups may hibernate without that node's agreement."""
+"""How many election timeouts a node must be silent before groups may hibernate without its agreement."""
 DIGESTS_MAX = 3
 _MASK = (1 << 64) - 1
 
@@ -105,9 +108,9 @@ class Hibernation:
         self._peers: Counter[NodeId] = Counter()
         """The number of hibernating groups shared with each node."""
         self._led_digests: dict[NodeId, int] = {}
-        """For each follower node, the digest of its hibernating groups that this node leads."""
+        """Maps each peer node to a digest of the hibernating groups in which that peer follows this node."""
         self._followed_digests: dict[NodeId, int] = {}
-        """For each leader node, the digest of the local hibernating groups that it leads."""
+        """Maps each peer node to a digest of the hibernating groups in which this node follows that peer."""
         self._heard: dict[NodeId, int] = {}
         self._silent: set[NodeId] = set()
         self._boots: dict[NodeId, int] = {}

@@ -227,8 +227,10 @@ class Host(HostView):
         await self._lifecycle.bootstrap(group, configuration)
 
     async def found(self, group: GroupId, replica: ReplicaId, make: Callable[[], SnapshotMeta]) -> None:
-        """Creates a group with an initial state, unless this node already has the group. `make` runs on a work queue,
-        stores that state durably and returns its position. All initial voters must make the same state.
+        """Creates a group with an initial state, unless this node already has the group.
+
+        `make` runs on a work queue. It must store the initial state durably, and return that state's log position. It
+        must produce the same state on all initial voters.
         """
         await self._lifecycle.bootstrap_with_state(group, replica, make)
 
@@ -295,13 +297,15 @@ class Host(HostView):
         await self._quarantines.begin(self._require_replica(group), reason)
 
     async def examine(self, group: GroupId, work: Callable[[StateMachine], T]) -> T:
-        """Calls `work`, which must be short, with the state machine on its queue, between batches. Raises NotFound,
+        """Calls `work` with the group's state machine, and returns the result.
+
+        `work` runs on the machine's work queue between two batches of entries, so it must be short. Raises NotFound,
         Unavailable, or whatever `work` raises. Corrupt also stops the replica, and StorageFailed stops the node.
         """
         return await self._quarantines.run_on_machine(self._require_replica(group), work)
 
     def set_alarm(self, group: GroupId, alarm: str | None) -> None:
-        """Reports a fault that the cluster cannot repair by itself in the group's status. None clears it."""
+        """Shows `alarm` in the group's status, or clears it if None. It describes a fault that needs an operator."""
         replica = self._engine.replicas.get(group)
         if replica is not None:
             replica.alarm = alarm

@@ -84,7 +84,7 @@ class HostView:
 
     @property
     def pulse(self) -> Pulse:
-        """Tells periodic tasks whether the cluster is quiet, and wakes them together while it is."""
+        """The signal that tells periodic tasks whether the cluster is idle. While it is, they all wake together."""
         return self._engine.pulse
 
     def leader_node(self, group: GroupId) -> NodeId:
@@ -102,16 +102,19 @@ class HostView:
         return None if contact_at == float("-inf") else self._clock.monotonic() - contact_at
 
     def report_disk_full(self, reason: str) -> None:
-        """Records that the disk is down to its reserve, for `full` to report. An empty `reason` clears the record."""
+        """Records that the disk has only its reserved space left. `full` then returns `reason`.
+
+        An empty `reason` clears the record.
+        """
         self._reported_full = (self._reported_full or (reason, self._clock.monotonic())) if reason else None
 
     def full(self) -> tuple[str, float] | None:
-        """Returns why the disk counts as full and for how many seconds, or None."""
+        """Returns (reason, seconds since it filled up) if the disk counts as full, and otherwise None."""
         reported = self._reported_full
         return self.get_space_blockage() or (reported and (reported[0], self._clock.monotonic() - reported[1]))
 
     def get_space_blockage(self) -> tuple[str, float] | None:
-        """Returns why and for how many seconds a full disk has blocked the log or a state machine, or None."""
+        """Returns (reason, seconds blocked) if a full disk blocks the log or a state machine, and otherwise None."""
         for replica in self._engine.replicas.values():
             blocked = replica.get_write_blockage()
             if blocked is not None and isinstance(blocked[0], NoSpace):

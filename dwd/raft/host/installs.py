@@ -50,7 +50,7 @@ class Installs:
         self._installed = installed
         self._replaced = replaced
         self._held: list[Effects] | None = None
-        """Effects whose persisting and applying wait for a snapshot that is being installed."""
+        """The effects that are deferred until the running snapshot install finishes."""
         self._fetched: tuple[SnapshotMeta, Path] | None = None
         self._replacing = False
 
