@@ -227,10 +227,8 @@ class Host(HostView):
         await self._lifecycle.bootstrap(group, configuration)
 
     async def found(self, group: GroupId, replica: ReplicaId, make: Callable[[], SnapshotMeta]) -> None:
-        """Creates a group with an initial state, unless this node already has the group.
-
-        `make` runs on a work queue. It must store the initial state durably, and return that state's log position. It
-        must produce the same state on all initial voters.
+        """Creates a group with an initial state, unless this node already has the group. `make` runs on a work queue.
+        It must store that state durably and return its log position. All initial voters must create the same state.
         """
         await self._lifecycle.bootstrap_with_state(group, replica, make)
 

@@ -1,4 +1,7 @@
-"""Performs one replica's log writes, sends the messages that wait for them, and reads entries for lagging peers."""
+"""Writes and reads the log for one replica.
+
+Once a write is durable, the messages that waited for it are sent. Reads fetch old entries for lagging peers.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,7 @@ FETCH_RETRY_SECONDS = 0.1
 
 @accept_former_keywords(around="context")
 class LogWork:
-    """Reports completed writes and reads to the core, until it is closed."""
+    """Runs one replica's log writes and reads, and reports their completion to the Raft core until closed."""
 
     def __init__(self, group: GroupId, replica: ReplicaId, core: Node, routes: Routes, context: HostContext) -> None:
         self._group = group

@@ -82,11 +82,11 @@ class Persister:
         self._recent: deque[tuple[GroupId, LogIndex, LogIndex, float, float]] = deque(maxlen=REMEMBERED_WRITES)
         """The (group, first index, last index, start time, end time) of each recent write."""
         self._refused = False
-        """A write was refused, so no new one starts until all writes in flight have ended."""
+        """Whether the log refused a write. If so, no new write starts until all writes in flight have ended."""
         self._retry_at = float("-inf")
         self.refusal: NoSpace | None = None
         self.refused_at = float("-inf")
-        """When the refusal began, in monotonic seconds."""
+        """When the log's disk became full, in monotonic seconds."""
 
     def queue(self, write: LogWrite | None, done: Callable[[], None]) -> None:
         """Queues `write`, and calls `done` once this write and all earlier ones are durable.
@@ -136,7 +136,7 @@ class Persister:
         return sum(batch.bytes for batch in self._in_flight) < IN_FLIGHT_BYTES_MAX
 
     def _write(self, batch: _Batch) -> None:
-        """Submits a batch immediately, so the disk works while this iteration's messages are encoded."""
+        """Starts writing a batch at once, so that the disk works while the engine encodes outgoing messages."""
         began = self._clock.monotonic()
         try:
             written = self._log.write(batch.writes)

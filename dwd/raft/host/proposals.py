@@ -133,7 +133,7 @@ class Proposals:
                 self._uncommitted = answer.index
 
     def record_commit(self, index: LogIndex) -> None:
-        """Records the commit index. The next round may start once the current one is committed."""
+        """Records the commit index. Once the current batch of proposals is committed, the next batch may start."""
         if index >= self._uncommitted:
             self._uncommitted = LogIndex(0)
 

@@ -32,15 +32,19 @@ from dwd.raft.transport import Activity, Beat
 from dwd.runtime.pulse import Pulse
 
 PULSE_SECONDS_MAX = 1.0
-"""Readers of `Host.last_contact` expect to hear from a live node at least this often."""
+"""The longest interval between heartbeats in an idle cluster.
+
+Callers of `Host.last_contact` expect to hear from a live node at least this often.
+"""
 GRACE_HEARTBEATS = 2
-"""A pulse, its answer or a read of the control group may be late by this many heartbeat intervals."""
+"""How many heartbeat intervals a pulse, its reply or a control group read may be late before ticks resume."""
 
 
 class QuietMode:
-    """Switches between ticks and pulses. Times are monotonic.
+    """Switches a node between regular ticks and pulses, the infrequent heartbeats of an idle cluster.
 
-    The engine reports events, and calls `is_pulse_due` on each quiet iteration and at `deadline`.
+    The engine reports events to this object. While ticks are stopped, it calls `is_pulse_due` on each iteration and at
+    `deadline`. Times are monotonic.
     """
 
     def __init__(

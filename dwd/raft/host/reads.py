@@ -19,7 +19,10 @@ from dwd.raft.core.types import ReadId
 
 BOOT_BITS = 31
 COUNT_BITS = 32
-"""A read ID is the random boot ID followed by a counter, so replies from before a restart match nothing."""
+"""The width of the counter in a read ID.
+
+A read ID is the random boot ID followed by this counter, so replies from before a restart match no read.
+"""
 
 
 class _Read:

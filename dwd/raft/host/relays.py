@@ -1,4 +1,7 @@
-"""Derives peer liveness and comparison peers from a relay tree (`dwd.raft.core.relay`)."""
+"""Helps the host with large groups, whose learners forward the log through a tree (`dwd.raft.core.relay`).
+
+It finds the nodes that relayed messages prove to be alive, and chooses the nodes to compare clocks and disks with.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,7 @@ from dwd.raft.host.replica import Replica
 from dwd.raft.transport import Parcel
 
 NEIGHBOURS = 4
-"""How many members a learner in a relay tree compares its clock with, as each of five voters would."""
+"""How many members a learner in a relay tree compares its clock with. A group of five voters uses as many."""
 
 
 def iter_reported_nodes(replica: Replica, parcels: Sequence[Parcel]) -> Iterator[NodeId]:

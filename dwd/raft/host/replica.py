@@ -38,7 +38,7 @@ _log = structlog.get_logger("dwd.raft")
 
 @accept_former_keywords(around="context")
 class Replica:
-    """A running replica. `configurations` lists (start index, configuration) from compacted to applied index."""
+    """A running replica. `configurations` holds each (start index, configuration) in the applied part of the log."""
 
     def __init__(
         self,
@@ -72,14 +72,14 @@ class Replica:
         """The reason that the local state is untrusted, or None (`dwd.raft.host.quarantine`)."""
         self.alarm: str | None = None
         self.absent: dict[ReplicaId, Absence] = {}
-        """Replicas that their node reported as missing or broken, until they send a message."""
+        """The peers that their nodes reported as missing or broken. Each stays listed until it sends a message."""
         self.began = context.clock.monotonic()
         self.heard_leader = float("-inf")
         self.led_at = float("-inf")
         """When this replica was last the leader."""
         self.closed = False
         self.dormant = False
-        """The replica is hibernating or requesting to, so it is not ticked."""
+        """Whether the replica gets no ticks, because it is hibernating or has asked its peers to hibernate."""
         self.used_at = self.began
         """When the replica last handled a request."""
         self._routes = Routes(group, context.transport)
@@ -245,7 +245,7 @@ class Replica:
         self._context.stir(self.group)
 
     def _request_snapshot(self) -> None:
-        """Fetches the leader's snapshot as if offered. Repeating this does not disturb a running transfer."""
+        """Starts fetching the leader's snapshot without waiting for an offer. A running transfer is not disturbed."""
         leader = self.soft.leader
         if leader not in (NO_REPLICA, self.id) and not self.installs.under_way:
             minimum = replace(EMPTY_SNAPSHOT, index=self.applier.applied)
@@ -300,7 +300,7 @@ class Replica:
                 self.core.propose_configuration(proposal.id, proposal.wish, unix_ms=unix_ms)
 
     def update_leader_eligibility(self, now: float) -> None:
-        """Forbids leading during quarantine and, unless this is the only voter, on clock skew or shutdown."""
+        """Forbids leading during quarantine. Clock skew or shutdown also forbids it, unless this is the only voter."""
         _, configuration = self.configurations[-1]
         leads = self.soft.role is Role.LEADER
         unfit = self._context.guard.forbids_leading(now, leads=leads) or (self._context.departing() and not leads)
