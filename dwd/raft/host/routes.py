@@ -40,7 +40,7 @@ class Routes:
             self._transport.send(node, self._group, parcels)
 
     def reply_absent(self, node: NodeId, parcel: Parcel) -> None:
-        """Replies with Absent to a message for a former local replica. An Absent itself gets no reply."""
+        """Tells the sender that the replica it addressed is no longer on this node. An `Absent` gets no reply."""
         if not isinstance(parcel, Absent):
             absent = Absent(source=parcel.target, target=parcel.source, reason=Absence.UNKNOWN)
             self._transport.send(node, self._group, [absent])

@@ -19,7 +19,7 @@ from dwd.runtime.observability import tracing
 async def submit(
     replica: Replica, wish: ProposalBody, deadline: float, *, engine: Engine, persister: Persister, clock: Clock
 ) -> Applied:
-    """Returns once the proposal is applied. Raises whatever `Host.propose` raises."""
+    """Submits the proposal `wish` and waits until it is applied. Raises whatever `Host.propose` raises."""
     group, began = replica.group, clock.monotonic()
     if replica.soft.role is not Role.LEADER:
         raise NotLeader(
@@ -51,10 +51,9 @@ async def submit(
 
 
 async def _await_batch(futures: list[asyncio.Future[Applied]]) -> Applied:
-    """Returns the batch's last log position and all results.
+    """Waits for all commands of a batch, and returns the last log position with the list of results.
 
-    If only some commands were applied, it raises OutcomeUnknown. It raises a refusal only if no command can have taken
-    effect.
+    Raises OutcomeUnknown if only some commands were applied. Any other error means that no command took effect.
     """
     applied: list[Applied] = []
     errors: list[DwError] = []

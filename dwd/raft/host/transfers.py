@@ -41,7 +41,7 @@ T = TypeVar("T")
 _log = structlog.get_logger("dwd.raft")
 
 BREAKS_MAX = 8
-"""An offer is abandoned after this many interruptions without progress. The leader then offers again."""
+"""How many interruptions without progress end a download. The leader then offers the snapshot again."""
 BACKOFF_SECONDS = (0.05, 0.1, 0.2, 0.4, 0.8, 1.6, 3.0, 5.0)
 REMAINS_SECONDS = 600.0
 """How long a partial download is kept for resuming."""
@@ -58,11 +58,11 @@ class _Transfer:
     task: asyncio.Task[None] | None = None
     header: SnapshotHeader | None = None
     offset: int = 0
-    """All bytes before this offset are present."""
+    """The offset up to which the file is complete."""
     bytes_reused: int = 0
     """The bytes before `offset` that did not need to be sent."""
     refuted: bool = False
-    """The completed file has already failed its digest check once."""
+    """Whether the completed file has already failed its digest check once."""
 
     def restart(self) -> None:
         """Starts over with another copy from the sender. Matching local pages are reused."""

@@ -44,7 +44,7 @@ class WitnessMachine:
         raise NotFound("raft.witness", "a witness stores no data to copy")
 
     def install_snapshot(self, source: Path, expected: SnapshotMeta) -> None:
-        """Adopts the position, which is all that a witness's snapshot contains."""
+        """Sets the position to `expected`. A witness's snapshot contains nothing else."""
         del source
         self._position = replace(expected)
 

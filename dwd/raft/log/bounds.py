@@ -1,4 +1,6 @@
-"""Tracks every group's durable log bounds on the journal's worker, to write them at the start of each segment.
+"""Tracks where each group's durable log starts and ends.
+
+Every new segment begins with a record of these bounds. This code runs on the journal's worker.
 
 Invariant: the bounds describe exactly the written segments, and never include a queued write.
 """
@@ -42,7 +44,7 @@ Change = LogWrite | Compaction | Removal
 
 @frozen
 class LogNote:
-    """The changes to the groups' log bounds that one journal submission makes."""
+    """A note attached to a journal write, which lists how that write changes the groups' log bounds."""
 
     changes: Sequence[Change]
 
@@ -92,7 +94,7 @@ class GroupBounds:
 
 
 class LogSegments:
-    """The segment policy of the Raft log."""
+    """Tells the journal how to name, size and begin the Raft log's segment files."""
 
     def __init__(self, directory: Path, bounds: Iterable[GroupBounds], *, segment_bytes: int = SEGMENT_BYTES) -> None:
         self.segment_bytes = segment_bytes
@@ -113,7 +115,7 @@ class LogSegments:
         return opening_frames([self._bounds[group].to_opening_record() for group in sorted(self._bounds)])
 
     def committed(self, notes: Sequence[object]) -> None:
-        """Updates the bounds from the notes of the submissions that the journal has written."""
+        """Updates the groups' log bounds after a journal write. `notes` holds the `LogNote` of each submission."""
         for note in notes:
             if not isinstance(note, LogNote):
                 raise InvariantViolation(f"unexpected note of type {type(note).__name__} in the Raft log")

@@ -22,7 +22,7 @@ class Run:
 
 
 class GroupIndex:
-    """Durable entries [first, first + count) of one group, right after its compacted position.
+    """The disk locations of one group's durable entries, which start at `first`, after the compacted position.
 
     Invariant: segment numbers never decrease, so the first entry is in the oldest segment that the group needs.
     """

@@ -1,4 +1,7 @@
-"""Caches each group's newest entries: all that are not durable yet, and others within a byte budget."""
+"""Caches each group's newest log entries.
+
+Every entry stays cached until it is durable. Durable entries are kept only within a byte budget.
+"""
 
 from __future__ import annotations
 

@@ -58,7 +58,7 @@ class _Group:
     held: deque[_ReplayedEntry] = field(default_factory=deque)
     suspect: Doubt = Doubt.NONE
     severed: bool = False
-    """Entries may be missing between `held` and the next replayed write."""
+    """Whether entries may be missing between `held` and the next replayed write."""
 
     @property
     def first_held(self) -> int:
@@ -100,7 +100,10 @@ class _Group:
         )
 
     def open(self, opening: GroupOpening) -> None:
-        """Applies a segment's opening record. Replayed entries are kept only if they end where the record says."""
+        """Adopts the group's state from the record at the start of a segment.
+
+        The entries replayed so far are kept only if their last index and term match the record.
+        """
         same_end = (self.bounds.last_index, self.bounds.last_term) == (opening.last_index, opening.last_term)
         if not same_end:
             self.held.clear()
@@ -129,7 +132,7 @@ class Replay:
         self.segments: list[int] = []
         self._groups: dict[GroupId, _Group] = {}
         self._may_have_lost_groups = False
-        """Whether frames of still unknown groups may have been lost since the last segment's opening records."""
+        """Whether damage since the segment began may have destroyed frames of groups that the replay has not seen."""
 
     def run(self, recovery: Recovery) -> None:
         """Replays every batch. Raises Corrupt, VersionRefused or StorageFailed."""

@@ -1,4 +1,4 @@
-"""Fits the Raft log to its disk: as free space shrinks, so do the segments and their total size."""
+"""Adapts the Raft log to its disk. As free space shrinks, it uses smaller segments and a smaller total size."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ SEGMENT_BYTES_MIN = MIB
 SEGMENTS_IN_FREE_SPACE = 32
 SMALL_SEGMENTS_MAX = 8
 KEPT_MS = 86_400_000
-"""A segment is released this long after its last entry was written.
+"""How long a segment is kept after its last entry was written.
 
 Without this limit, rarely written groups would retain old segments until the log reached its byte budget.
 """
@@ -43,7 +43,7 @@ class LogSpace:
                 self.record_entry_time(segment, entries[last - index.first])
 
     def record_entry_time(self, segment: int, entry: Entry) -> None:
-        """Records that the segment is no older than this entry."""
+        """Advances the segment's last write time to the entry's timestamp, if that is later."""
         self._written_ms[segment] = max(stamp_ms(entry.stamp), self._written_ms.get(segment, 0))
 
     def fit_to_free_space(self, free_bytes: int) -> None:
@@ -53,7 +53,7 @@ class LogSpace:
             self._appender.seal(newest)
 
     def record_written(self, last: Position) -> None:
-        """Records the last frame of a durable write."""
+        """Updates a segment's size after a durable write that ended with the frame at `last`. Seals it if full."""
         end, size = last.offset + last.length, self._policy.allocate_bytes
         self._sizes[last.segment] = max(end, self._sizes.get(last.segment, size))
         if end >= size:

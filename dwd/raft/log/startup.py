@@ -1,7 +1,8 @@
-"""Opens the Raft log: replays it, records which tails are unverified, and truncates the torn batch.
+"""Opens the Raft log: replays it, records which tails are unverified, and truncates a partly written last batch.
 
-The order matters. The unverified tails are made durable first, at the start of a new segment that begins with the torn
-batch's number. Only then is that batch, the evidence, truncated. After a crash in between, both are found.
+The order matters, because the torn batch is the only evidence that entries may be lost. The affected groups are first
+recorded durably at the start of a new segment, which reuses the torn batch's sequence number. Only then is the batch
+truncated. After a crash in between, recovery finds both the record and the batch.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from dwd.runtime.journal.recovery import Damage, Recovery, reload_last_segment, 
 from dwd.runtime.journal.segments import HEADER_BYTES, JOURNAL_ID_BYTES
 
 IDENTITY_NAME = "journal-id"
-"""The journal's id and its CRC32C, so that the log can be read even if every header is lost."""
+"""The name of the file with the journal's ID and its CRC32C. It keeps the log readable if every header is lost."""
 
 
 @frozen
@@ -55,8 +56,10 @@ def open_log(
     distrusted: bool = False,
     sector_bytes: int = SECTOR_BYTES,
 ) -> Opened:
-    """Opens the log, and blocks meanwhile. With `distrusted`, every group's tail is durably marked as unverified.
-    Raises Corrupt, VersionRefused or StorageFailed.
+    """Opens the log with blocking I/O.
+
+    With `distrusted`, every group's tail is durably marked as unverified. Raises Corrupt, VersionRefused or
+    StorageFailed.
     """
     files.make_directory(directory)
     paths = {n: directory / name for name in files.list(directory) if (n := parse_segment_name(name)) is not None}
