@@ -15,15 +15,15 @@ class HostOptions:
 
     tick_ms: int = 100
     election_ticks: int = 10
-    """A follower campaigns after a random timeout between this many ticks and twice as many."""
+    """The minimum election timeout. A follower campaigns after a random time between this and twice as long."""
     heartbeat_ticks: int = 2
     lease_reads: bool = False
     """Enables leader leases, which depend on clocks (`dwd.raft.core.lease`)."""
     thrifty: bool = True
-    """Leaders send immediately only to the fastest majority (`dwd.raft.core.thrift`)."""
+    """Whether leaders send to the fastest majority first, and to other voters later (`dwd.raft.core.thrift`)."""
     relay_above: int = 50
     relay_fan_out: int = 16
-    """In groups larger than `relay_above`, each relay serves this many learners (`dwd.raft.core.relay`)."""
+    """How many learners each relay forwards the log to, in groups above `relay_above` (`dwd.raft.core.relay`)."""
     relay_version: int = 0
     """The first state machine version at which all members support relays."""
     hibernate_seconds: float = 15.0
@@ -41,7 +41,7 @@ class HostOptions:
     hand_over_seconds: float = 2.0
     """How long a stopping node may take to transfer its leaderships. 0 disables this."""
     slow_sync_seconds: float = 0.5
-    """A leader whose p99 log write latency exceeds this limit transfers leadership to a faster node.
+    """The p99 log write latency above which a leader transfers leadership to a faster node.
 
     A limit of 0 disables these transfers.
     """
@@ -58,11 +58,11 @@ class HostOptions:
     snapshot_bytes_per_second: int = 64 * MIB
     """The total rate limit for a node's outgoing snapshots, which protects write latency."""
     snapshot_chunk_seconds: float = 10.0
-    """A transfer whose next chunk takes longer is broken off and resumed."""
+    """The timeout for one snapshot chunk. After a timeout, the transfer is interrupted and then resumed."""
     snapshot_copy_seconds: float = 300.0
-    """How long a sender may take to make a copy."""
+    """How long the sender of a snapshot may take to copy its database."""
     snapshot_reserve_bytes: int = 64 * MIB
-    """Free space that a copy or a transfer must leave."""
+    """The disk space that must remain free when a snapshot is created or downloaded."""
 
     def __post_init__(self) -> None:
         if self.trailing_entries >= self.compaction_entries or self.trailing_bytes >= self.compaction_bytes:

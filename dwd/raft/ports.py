@@ -107,7 +107,7 @@ class StateMachine(Protocol):
     if not TYPE_CHECKING:  # subclasses inherit it, as in 1.1, but no implementation needs it
 
         def expects_costly_entries(self) -> bool:
-            """See `CostlyEntries`."""
+            """Returns False, so the host may delay entries to batch them (see `CostlyEntries`)."""
             return False
 
 
@@ -170,7 +170,10 @@ class LogStore(Protocol):
     """The node's one log, shared by all groups."""
 
     def recovered(self) -> Mapping[GroupId, RecoveredLog]:
-        """Returns the recovered logs, until `release_recovered`. Entries start after `compacted.index`."""
+        """Returns the logs found at startup, with their entries after `compacted.index`.
+
+        They are available until `release_recovered` is called.
+        """
         ...
 
     def release_recovered(self) -> None:

@@ -1,4 +1,4 @@
-"""The Raft log of one node: LogStore over a journal.
+"""Stores the Raft logs of all of a node's groups in one journal. It implements `LogStore`.
 
 The event loop indexes the durable entries and caches the newest ones. The journal's worker
 keeps the durable bounds that new segments open with. Both learn of a write in the order of submission.
@@ -87,7 +87,7 @@ class RaftLog:
         for group, index in opened.indexes.items():
             self._space.record_recovered_ages(index, opened.logs[group].entries)
         self.before_compact: Callable[[], Awaitable[object]] | None = None
-        """Awaited before entries are discarded, so that another reader of the log can catch up."""
+        """A callback that is awaited before entries are discarded, so that another reader of the log can catch up."""
         self._ticket = 0
         self._removing: asyncio.Future[list[int]] | None = None
 
@@ -139,7 +139,10 @@ class RaftLog:
         self._recovered.clear()
 
     def write(self, writes: Sequence[LogWrite]) -> Coroutine[Any, Any, None]:
-        """Submits the writes now, and returns an awaitable. A task would start one iteration late on a busy loop."""
+        """Submits the writes at once, and returns an awaitable that completes when they are durable.
+
+        This is not a coroutine function, because its task would start one iteration late on a busy event loop.
+        """
         return _await_all([self._submit(part) for part in _split_submissions(writes, self._options.batch_bytes)])
 
     async def read(self, group: GroupId, first: LogIndex, last: LogIndex, bytes_max: int) -> tuple[Entry, ...]:
@@ -347,7 +350,7 @@ async def _await_all(futures: Sequence[asyncio.Future[Sequence[Position]]]) -> N
 
 
 class _Part:
-    """One submission under construction."""
+    """A batch of encoded writes that will be submitted to the journal together."""
 
     __slots__ = ("bytes", "frames", "sizes", "writes")
 

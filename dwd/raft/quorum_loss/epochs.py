@@ -136,7 +136,7 @@ class Epochs:
         return EpochAction.ACCEPT if epoch == self._record.epoch else EpochAction.REFUSE
 
     async def store_order(self, order: RecoveryOrder) -> None:
-        """Stores an order durably. Raises Conflict if its plan starts from a different epoch."""
+        """Stores recovery instructions durably. Raises Conflict if their plan starts from a different epoch."""
         async with self._lock:
             record = self._record
             if record.epoch == order.epoch:
@@ -153,7 +153,7 @@ class Epochs:
             await self._save(Record(epoch=record.epoch, order=order, done=record.done))
 
     async def commit(self, order: RecoveryOrder) -> None:
-        """Records that the order was executed, and adopts its epoch."""
+        """Records that the recovery instructions were executed, and adopts their epoch."""
         async with self._lock:
             if self._record.epoch < order.epoch:
                 await self._save(Record(epoch=order.epoch, done=order))
@@ -205,11 +205,11 @@ def make_fenced_error(own: int, by: int, path: Path) -> SafetyRefused:
 
 
 async def _skip_order() -> None:
-    """Does nothing, because no order can be executed before the host runs."""
+    """Does nothing. This default callback applies before the host starts, when no recovery can run."""
 
 
 def _ignore_fence(error: BaseException) -> None:
-    """Does nothing before the host runs. The stored record still prevents a restart."""
+    """Does nothing. This default callback applies before the host starts. The stored fence still blocks restarts."""
     del error
 
 

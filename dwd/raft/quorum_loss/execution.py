@@ -27,11 +27,15 @@ _log = structlog.get_logger("dwd.raft")
 class _GroupHost(Protocol):
     def groups(self) -> tuple[GroupId, ...]: ...
 
-    def heard_within(self, seconds: float) -> tuple[NodeId, ...]: ...
+    def heard_within(self, seconds: float) -> tuple[NodeId, ...]:
+        """Returns the other nodes heard from within the last `seconds`."""
+        ...
 
     def status(self, group: GroupId) -> GroupStatus: ...
 
-    def give_up(self, group: GroupId) -> None: ...
+    def give_up(self, group: GroupId) -> None:
+        """Allows the local replica to be replaced, because the group continues without it."""
+        ...
 
 
 class RecoveryHost(_GroupHost, Protocol):
@@ -43,7 +47,9 @@ class RecoveryHost(_GroupHost, Protocol):
 class Reseating(_GroupHost, Protocol):
     """The form that `RecoveryHost` had in release 1.1, where `force_sole_voter` was named `reseat`."""
 
-    async def reseat(self, group: GroupId, *, last: LogIndex, voter: Member, term: Term) -> None: ...
+    async def reseat(self, group: GroupId, *, last: LogIndex, voter: Member, term: Term) -> None:
+        """Makes the local replica the group's only voter."""
+        ...
 
 
 class Execution:
@@ -60,7 +66,7 @@ class Execution:
         return self._epochs.current
 
     def orders(self) -> tuple[RecoveryOrder, ...]:
-        """Returns the last executed order and the pending one, where they exist."""
+        """Returns the last executed recovery instructions and the pending ones, omitting whichever do not exist."""
         return tuple(order for order in (self._epochs.last_executed_order, self._epochs.order) if order is not None)
 
     def report(self) -> NodeReport:
@@ -69,7 +75,7 @@ class Execution:
         return NodeReport(node=self._node, epoch=self._epochs.current, replicas=replicas, heard=heard)
 
     async def prepare(self, order: RecoveryOrder) -> None:
-        """Stores the order. Raises Conflict if the local replicas changed since the plan was made."""
+        """Stores the recovery instructions. Raises Conflict if the local replicas changed since the plan was made."""
         async with self._lock:
             if self._epochs.current != order.epoch:
                 self._check_replicas_unchanged(order)
@@ -121,10 +127,10 @@ class Execution:
 
 
 def _is_half_done(report: ReplicaReport, order: RecoveryOrder) -> bool:
-    """Returns whether the replica's configuration already reflects this order.
+    """Returns whether the replica's configuration already contains a voter that this recovery creates.
 
-    Either execution was interrupted here between the state machine and the log, or another node recovered the group and
-    replaced this replica.
+    That happens in two cases. The recovery was interrupted on this node after it updated the state machine, but before
+    it reset the log. Or another node recovered the group and replaced this replica.
     """
     new_ids = {installation.replica for installation in order.installations}
     return any(member.replica in new_ids for member in report.members)

@@ -27,7 +27,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, Term
 
 EPOCH_CHANCE_BITS = 32
-"""The random low bits of an epoch, which distinguish independent recoveries."""
+"""The number of random low bits in a recovery epoch. They distinguish independent recoveries."""
 
 
 @frozen
@@ -95,9 +95,9 @@ class GroupPlan:
     kept: LogIndex
     """The last index of the chosen log."""
     losses_possible: bool
-    """Whether missing voters, or voters with unverified log tails, could have committed entries after `kept`.
+    """Whether entries after `kept` may have been committed, and are therefore lost.
 
-    No other replica would have those entries.
+    This is possible if the missing voters and those with unverified log tails together form a majority.
     """
 
 
@@ -235,7 +235,10 @@ class Installation:
 
 @frozen
 class RecoveryOrder:
-    """The instructions that every survivor persists before any acts. They are enough for a node to continue alone."""
+    """The instructions for one recovery from quorum loss.
+
+    Every surviving node stores them before any node executes them. They are enough for a node to continue alone.
+    """
 
     epoch: int
     plan: RecoveryPlan
