@@ -76,7 +76,7 @@ class GroupStatus:
     """All members, except that a learner in a relay tree lists only the voters and itself."""
     snapshot: SnapshotProgress | None
     tail_doubt: bool
-    """The log lost its tail: the replica acknowledges nothing until a leader has confirmed its log."""
+    """Whether the log lost its tail. If so, the replica acknowledges nothing until a leader confirms its log."""
     failed: DwError | None
     hindered: str | None = None
     """Why the log or state machine currently cannot be written, such as a full disk."""

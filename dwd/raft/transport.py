@@ -1,4 +1,6 @@
-"""The port by which hosts reach each other. `dwd.raft.rpc` implements it with gRPC, and tests with an in-memory fake.
+"""The interface through which Raft hosts send messages to each other.
+
+`dwd.raft.rpc` implements it with gRPC, and tests use an in-memory fake.
 
 Raft tolerates loss, so `send` never waits: what does not fit a bounded queue is dropped. Snapshots are bulk and
 travel on streams of their own.
@@ -18,7 +20,7 @@ from dwd.raft.snapshots.pages import Extent
 
 
 class Absence(IntEnum):
-    """Why a node does not answer for a replica."""
+    """The reason why a node cannot deliver a message to the addressed replica."""
 
     UNKNOWN = 0
     """The node has no such replica. It lost its log, was dropped, or was never created."""
@@ -57,7 +59,7 @@ class NapReply:
 
 
 class Activity(IntEnum):
-    """Whether a node needs ticks (`dwd.raft.host.quiet`)."""
+    """Whether a node needs Raft ticks. An idle cluster stops ticking (`dwd.raft.host.quiet`)."""
 
     ACTIVE = 0
     IDLE = 1
@@ -68,7 +70,10 @@ class Activity(IntEnum):
 
 @frozen
 class Beat:
-    """A per-node heartbeat that covers all hibernating groups shared with the receiver. Its group is `NODES`."""
+    """A heartbeat between two nodes, which replaces the heartbeats of all hibernating groups that they share.
+
+    It is sent with the group ID `NODES`.
+    """
 
     boot: int
     """A random ID of the sender's process. A new ID shows that the sender has restarted and leads no group."""
@@ -76,7 +81,7 @@ class Beat:
     """A digest of the hibernating groups that the sender leads and that have a member on the receiver."""
     activity: Activity = Activity.ACTIVE
     late: tuple[NodeId, ...] = ()
-    """The nodes whose silence made the sender tick again."""
+    """The nodes that missed a heartbeat while the cluster was idle, which made the sender resume its ticks."""
     source: ReplicaId = NO_REPLICA
     target: ReplicaId = NO_REPLICA
 

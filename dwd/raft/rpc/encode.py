@@ -47,6 +47,7 @@ class Encoder:
         self._runs: OrderedDict[tuple[GroupId, LogIndex, LogIndex, Term], bytes] = OrderedDict()
 
     def frame(self, target: NodeId, parcels: Iterable[tuple[GroupId, Parcel]]) -> bytes:
+        """Serializes the (group, message) pairs into one frame for the node `target`."""
         frame = pb.Frame(source_node=self._node, target_node=target, epoch=self._epoch(), gap_ms=self._gap_ms())
         add = frame.parcels.add
         for group, parcel in parcels:

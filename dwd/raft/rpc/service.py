@@ -87,7 +87,10 @@ class RaftService:
         return self._handler
 
     async def deliver(self, _: object, context: Context) -> bytes:
-        """Reads one peer's stream, and ends it at the first misdirected or malformed frame."""
+        """Receives one peer's stream of frames, and passes their messages to the host.
+
+        The first misdirected or malformed frame ends the stream.
+        """
         caller = caller_node(context)
         self._check_version(caller, context)
         stream: GrpcServed[bytes] = GrpcServed(context)

@@ -1,4 +1,7 @@
-"""Watches the flow of frames from peers: detects that it has stopped, and asks for fewer and larger frames."""
+"""Monitors the frames of Raft messages that arrive from peers.
+
+It detects when a peer stops sending. When this node is busy, it asks peers to send fewer and larger frames.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,10 @@ LOOK_SECONDS = 0.25
 STEADY_LOOKS = 3
 SILENT_LOOKS = 2
 TURNS_A_FRAME = 4
-"""Event loop iterations allowed per frame. It is one more than gRPC needs, so that a backlog shrinks."""
+"""The number of event loop iterations budgeted for reading one frame.
+
+This is one more than gRPC needs, so that a backlog of frames shrinks.
+"""
 LATE_SECONDS = 0.01
 GAP_MS_MIN, GAP_MS_MAX = 80, 400
 """The range of the gap, which is the pause that a busy node asks its peers to leave between frames.
@@ -21,12 +27,12 @@ GAP_MS_MIN, GAP_MS_MAX = 80, 400
 Below the minimum, a node keeps up without a gap. At the maximum, two heartbeats still fit in an election timeout.
 """
 OVERLOADED_MS, OVERLOADED_LOOKS = 200, 40
-"""A gap of OVERLOADED_MS marks a node as overloaded for OVERLOADED_LOOKS polls.
+"""The requested pause between frames that marks a node as overloaded, and for how many polls the mark lasts.
 
-The mark must last, because an overloaded event loop still has some short iterations.
+The mark must last a while, because even an overloaded event loop has some short iterations.
 """
 HEARD_LOOKS = 6
-"""An overloaded node that sends no frame for this many polls may be dead."""
+"""The number of polls without a frame after which an overloaded node may be dead rather than slow."""
 
 
 class SilenceDetector:
@@ -101,7 +107,7 @@ class Gaps:
         self._overloaded.clear()
 
     def get_pause_seconds(self, node: NodeId) -> float:
-        """Returns the pause after a frame to the node."""
+        """Returns how long to wait between frames to `node`, as that node requested."""
         return min(self.asked_ms.get(node, 0), GAP_MS_MAX) / 1000
 
     def is_overloaded(self, node: NodeId) -> bool:
@@ -121,7 +127,10 @@ class Gaps:
                 self._overloaded[node] = OVERLOADED_LOOKS
 
     async def measure(self, late_seconds: float) -> None:
-        """Updates `own_ms` by timing a few event loop iterations, if a late timer suggests that they are long."""
+        """Updates `own_ms`, the pause between frames that this node requests, by timing a few loop iterations.
+
+        It skips the measurement if no pause is requested and `late_seconds`, the delay of a timer, is small.
+        """
         if late_seconds < LATE_SECONDS and not self.own_ms:
             return
         loop = asyncio.get_running_loop()

@@ -23,7 +23,7 @@ PERIOD_DAYS = Setting(
     affects="Every fragment is read and verified once in this many days. Running passes adjust their rate immediately.",
 )
 HURRY_MAX = 20.0
-"""A late pass runs at most this many times its usual rate, because finishing late is better than a burst."""
+"""The largest factor by which a late scrub exceeds its usual rate. Finishing late is better than an I/O burst."""
 
 
 @frozen
