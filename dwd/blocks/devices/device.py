@@ -53,9 +53,9 @@ from dwd.runtime.budget import ByteBudget
 from dwd.runtime.files import Files
 
 REPAIRED_MAX = 1_000_000
-"""The limit on repaired fragments that are remembered until the device is closed."""
+"""How many repaired fragments an open device remembers, so that `delete_leftovers` does not delete them."""
 READ_ERRORS_MAX = 3
-"""The device fails at this many unreadable fragments. One bad sector does not mean a dead disk."""
+"""The number of unreadable fragments at which the device fails. One bad sector does not mean a dead disk."""
 
 _log = structlog.get_logger("dwd.blocks")
 
@@ -87,7 +87,7 @@ class Device:
         self.active = 0
         """The number of client and repair operations in progress."""
         self.poisoned = False
-        """A write, a sync or too many reads failed, so the disk is not trusted until a restart."""
+        """Whether the disk is distrusted until a restart, because a write, a sync or too many reads failed."""
         self._marker, self._pool, self._clock = marker, pool, clock
         self._on_failed = on_failed
         self._options = options = options or DeviceOptions()
@@ -273,8 +273,8 @@ class Device:
         return marked and not refuses_writes(self.files, self.path)
 
     async def reopen(self) -> None:
-        """Reopens the device after index damage or the directory's return. Raises whatever `open` raises, which leaves
-        it FAILED. Raises Conflict if the device is `poisoned`.
+        """Reopens the device after its index was damaged, or its directory became usable again. Raises Conflict if the
+        device is `poisoned`. Any error from `open` is raised too, and leaves the device FAILED.
         """
         if self.poisoned:
             raise Conflict("blocks.device_poisoned", f"device {hex_id(self.id)}: {self.reason}")

@@ -15,7 +15,7 @@ from dwd.runtime.journal.writer import QUEUE_BYTES_MAX
 CLOSE_SECONDS = 5.0
 """The timeout for closing a device, so that a hung disk cannot keep the daemon from stopping."""
 STATS_SECONDS = 0.5
-"""A disk that takes longer to report its usage counts as hung."""
+"""The timeout for reading a disk's usage. A disk that takes longer counts as hung."""
 
 
 class DeviceState(Enum):

@@ -72,7 +72,7 @@ class IndexPlace:
             _remove_database(str(copy))
 
     def _resolve_path(self) -> str:
-        """Returns where the index is used. For a read-only device, that is the scratch directory."""
+        """Returns the path of the index database. A read-only device uses the scratch directory, or memory."""
         if not self.read_only:
             return str(self.directory / INDEX)
         if self.options.scratch is None:

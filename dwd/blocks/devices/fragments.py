@@ -18,7 +18,7 @@ from dwd.blocks.placement.topology import Topology
 from dwd.runtime.files import Buffer
 
 GARBAGE_AGE_SECONDS_MIN = 5.0
-"""Garbage collection waits longer than this before it deletes a block."""
+"""A lower bound on how long garbage collection waits before it deletes a block."""
 BLOCKS_ASKED_MAX = 4_096
 """The most blocks in one `held` call, or keys in one `delete` call."""
 
@@ -224,4 +224,6 @@ class NodeFragments(Protocol):
 
     async def held(
         self, node: NodeId, device: DeviceId, blocks: Sequence[BlockId], *, verify: bool, deadline: float
-    ) -> tuple[HeldFragment, ...]: ...
+    ) -> tuple[HeldFragment, ...]:
+        """Lists the device's fragments of the given blocks. With `verify`, every page is read and checked."""
+        ...

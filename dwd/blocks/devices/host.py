@@ -1,4 +1,4 @@
-"""The devices that run in this process, with the workers that look after them."""
+"""Hosts the devices that run in this process, and their scrub, index and compaction workers."""
 
 from __future__ import annotations
 

@@ -24,7 +24,7 @@ from dwd.base.units import MIB
 from dwd.runtime.pacing import TokenBucket
 
 CEILING_BYTES = 256 * MIB
-"""The maximum bytes per second while clients are active, even if the configured ceiling is higher."""
+"""The maximum repair rate in bytes per second while clients are active. It overrides a higher configured ceiling."""
 FLOOR_BYTES = 2 * MIB
 """The minimum bytes per second, so that repair finishes even under constant client load."""
 LOOK_SECONDS = 0.25
@@ -37,11 +37,14 @@ SAMPLES_MIN = 8
 SLOWER_FACTOR = 2.0
 """The factor by which repair may increase client latency."""
 SLOW_SECONDS_MIN = 0.01
-"""Lower latencies never count as slow."""
+"""The client latency below which repair is never slowed down for latency."""
 LAG_SECONDS = 0.1
-"""Event loop lag above this indicates overload from clients or repair."""
+"""The event loop lag above which the node counts as overloaded, so that repair slows down."""
 CALM_LOOKS = 4
-"""When clients return, repair stays at the floor for this many intervals to measure baseline latency."""
+"""How many intervals repair runs at its minimum rate after clients become active.
+
+The clients' baseline latency is measured during this time.
+"""
 CALM_WEIGHT = 0.3
 GROWTH = 0.005
 """The rate increase per interval, as a share of the ceiling.

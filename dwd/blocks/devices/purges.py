@@ -34,9 +34,12 @@ from dwd.blocks.placement.topology import Topology
 from dwd.runtime.passes import PassDirectory, Passes
 
 CLOCK_MARGIN_MS = 60_000
-"""A block ID contains its writer's time, and that clock may be ahead."""
+"""How far into the future the search for orphans extends.
+
+A block ID contains its writer's time, and the writer's clock may be ahead of this node's.
+"""
 ORDERS_MAX = 64
-"""A device remembers this many purges. It forgets the oldest finished one first."""
+"""How many purges a device remembers. The oldest finished purge is forgotten first."""
 PAGE = 256
 SUSPECTS_MAX = 10_000
 SETTLE_SECONDS = 120.0
@@ -64,8 +67,8 @@ class NodePurging(Protocol):
 class _Position:
     """The position at which a purge resumes.
 
-    `block` is the position of the search for orphans. Once `block` is None, `segment` is the position of the scan of
-    the volumes.
+    A purge first searches for orphans, and `block` is the next block to check. After that search, `block` is None, and
+    `segment` is the next volume to scan.
     """
 
     block: BlockId | None
@@ -74,7 +77,10 @@ class _Position:
 
 
 class Purge:
-    """One purge of one device. It searches for orphans first, so the volume scan sees deletes made meanwhile."""
+    """Erases the given buckets' deleted fragments from one device.
+
+    It searches for orphans before it scans the volumes. The scan thus also covers fragments deleted during the search.
+    """
 
     def __init__(self, device: Device, buckets: frozenset[str], clock: Clock, order: int | None = None) -> None:
         """`order` is the purge's ID. Without it, the position is not saved."""
@@ -85,7 +91,7 @@ class Purge:
         self.volumes, self._buckets = device.volumes, buckets
         self.orphans = OrphanSearch(device, buckets, stamp_of(clock.unix_ms() + CLOCK_MARGIN_MS), clock)
         self.waits = False
-        """The last step made no progress."""
+        """Whether the last step made no progress."""
         self._search: VolumeSearch | None = None
 
     @property
@@ -122,7 +128,7 @@ class Purges:
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self.shards: BlockRows | None = None
-        """No purge runs until this is set."""
+        """Looks up which blocks have a metadata row. No purge runs until this is set."""
         self.on_order: Callable[[], None] = lambda: None
         self._orders: dict[DeviceId, dict[int, Purge]] = {}
 

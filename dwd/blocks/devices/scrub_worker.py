@@ -23,7 +23,7 @@ from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 
 CREDIT_SECONDS_MAX = 60.0
-"""A delayed worker catches up on at most this many seconds of reading in one burst."""
+"""The most seconds of missed scrubbing that a delayed worker makes up for in one burst."""
 
 _READ = metrics.counter(
     "dwd.blocks.scrubbed", "Bytes read and verified by scrubbing", "By", needed_by=Audience.PLANNERS
@@ -31,9 +31,9 @@ _READ = metrics.counter(
 
 
 def choose_quiet_seconds(period_days: float) -> float:
-    """Returns the sleep interval on an idle node.
+    """Returns how long the scrub worker sleeps between runs on an idle node.
 
-    The interval is short enough that no read allowance is lost and no pass ends late.
+    The interval is short enough that the worker can make up for all missed reading, so no pass ends late.
     """
     return min(CREDIT_SECONDS_MAX / 2, period_days * DAY_SECONDS / 1_000)
 
@@ -66,6 +66,7 @@ class ScrubWorker:
 
     @property
     def quiet_seconds(self) -> float:
+        """How long this worker sleeps between runs on an idle node."""
         return choose_quiet_seconds(self.period_days)
 
     async def work(self) -> Progress:
@@ -92,7 +93,7 @@ class ScrubWorker:
         _ = await self._orders.run(ordered, begin)
 
     async def drop_order(self, order: str) -> None:
-        """Detaches a job from its running passes, which continue at the usual rate."""
+        """Turns the running scrubs that the job `order` requested into ordinary ones, at the usual rate."""
         for scrub in self._scrubs.values():
             if scrub.state.current.order == order and scrub.state.current.running:
                 scrub.detach_job()

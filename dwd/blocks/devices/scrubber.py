@@ -39,7 +39,7 @@ PIECE_BYTES = 4 * MIB
 PIECE_FRAGMENTS = 256
 SAVE_SECONDS = 60.0
 SAVE_BYTES = GIB
-"""Progress is saved after this many bytes, which limits how much is read again after a crash."""
+"""The bytes scrubbed between two saves of the progress. This limits how much is read again after a crash."""
 
 
 @frozen
