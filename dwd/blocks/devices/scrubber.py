@@ -114,7 +114,7 @@ class DeviceScrub:
         return piece.size
 
     def _record_progress(self, piece: _Piece, current: Pass, live_bytes: int, seconds: float) -> None:
-        """Adds a piece to the pass. The total follows `live_bytes`, so a pass speeds up as the device fills."""
+        """Adds one step's results to the pass. Its total follows `live_bytes`, so it speeds up as the device fills."""
         done = current.done_bytes + piece.size
         self.state = replace(
             self.state,

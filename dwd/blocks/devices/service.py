@@ -32,13 +32,16 @@ READ_BYTES_MAX = 128 * MIB
 BACKGROUND_BYTES_MAX = 32 * MIB
 """The memory limit for background work on all devices: repair, verification, scrubbing and compaction."""
 CACHED_BYTES_MAX = 2 * MIB + 64 * KIB
-"""A longer read goes to a thread even when it is cached, so that it does not hold up the event loop."""
+"""The largest cached read that is served on the event loop. Larger reads use a thread, to avoid blocking the loop."""
 DEVICE_SHARE = 2
-"""One device may use half of each memory limit above, so a hung device does not block the others."""
+"""The divisor of each memory limit above that gives one device's share.
+
+A hung device thus cannot take all the memory and block the others.
+"""
 PIECE_SECONDS = 60.0
 """How long a background worker's next read may wait for memory."""
 HUNG_SECONDS = 2.0
-"""If a background read takes longer than this, its memory budget is lent to the other devices."""
+"""How long a background read may take before its memory budget is lent to the other devices."""
 
 
 class LocalFragments:

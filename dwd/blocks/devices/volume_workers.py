@@ -66,9 +66,9 @@ class _DeviceCompaction:
     The device counts as idle until its write position changes.
     """
     settled_share: float = 0.0
-    """Every volume on the idle device has at least this share of live data."""
+    """A lower bound on the share of live data in each volume. It is valid while the device stays idle."""
     is_urgent: bool = False
-    """The device is near its reserve, ran out of space while compacting, or has a waiting purge."""
+    """Whether the device is near its reserve, ran out of space while compacting, or has a waiting purge."""
 
 
 class CompactionWorker:
@@ -172,7 +172,7 @@ class SweptHere:
 
 
 class SweptVolumes:
-    """Implements `dwd.blocks.healing.orphans.SweptDevice`."""
+    """Lets the orphan sweep list and delete one device's fragments (`dwd.blocks.healing.orphans.SweptDevice`)."""
 
     def __init__(self, local: DeviceService, device: DeviceId) -> None:
         self._local, self.id = local, device

@@ -30,9 +30,12 @@ from dwd.runtime.journal.scan import ScannedBatch, SegmentScan
 from dwd.runtime.journal.segments import HEADER_BYTES
 
 SEALED_SHARE = 1 / 8
-"""When space is low, the newest volume is sealed once its dead bytes reach this share of a full volume."""
+"""The share of a full volume's size that must be dead before the newest volume is sealed to free space.
+
+This applies only when space is low.
+"""
 DEAD_BYTES_MIN = MIB // 4
-"""Fewer dead bytes do not justify sealing a volume, or compacting one that is more than half live."""
+"""The fewest dead bytes that justify sealing a volume, or compacting one that is more than half live."""
 TOMBSTONES_MIN = 256
 TOMBSTONES_SHARE_MAX = 1 / 64
 """The largest share of a volume that compaction carries over as tombstones.
@@ -44,7 +47,7 @@ COPY_BYTES = 4 * MIB
 """The bytes copied per step, for volumes of the usual size."""
 TOMBSTONES_MAX = 4_096
 LEFT_MAX = 64
-"""The most fragments per step that are read individually because the scan missed them."""
+"""The most fragments that one step reads individually, after the sequential scan of the volume missed them."""
 
 OnBad = Callable[[FragmentKey, str], None]
 
