@@ -26,7 +26,7 @@ import structlog
 from dwd.base.clock import Clock
 from dwd.net.http.limiter import ConnectionLimiter, Permit
 from dwd.net.http.proxies import SIGNATURE_BYTES, SIGNATURES, Sender, TrustedProxies, read_proxy_header
-from dwd.net.http.refusal import RefusalProtocol, RefusalSlots
+from dwd.net.http.refusal import SLOTS_MAX, RefusalProtocol, RefusalSlots
 from dwd.net.http.sockets import has_waited, measure_backlog, open_listening_sockets
 from dwd.runtime import tls_transport
 from dwd.runtime.descriptors import RESERVED
@@ -196,7 +196,7 @@ class Listener:
         for _ in range(1 if is_flooded else self._choose_batch_size(listening)):
             if self._slots.is_listener_full():
                 self._slots.evict_silent()
-                self._pause_accepting(listening, SLOT_WAIT_SECONDS)
+                self._pause_accepting(listening, SLOT_WAIT_SECONDS * max(1, len(self._slots.connections) / SLOTS_MAX))
                 break
             if not self._accept(listening):
                 break
@@ -219,7 +219,7 @@ class Listener:
         if waiting <= FLOOD_SHARE * limit and now - self._flooded_at >= FLOOD_SECONDS:
             return False
         excess = waiting - int(FLOOD_KEPT_SHARE * limit)
-        answers = min(REFUSAL_BATCH_MAX, self._slots.count_free()) if self._refuses_with_tls else excess
+        answers = min(REFUSAL_BATCH_MAX, self._slots.count_free(is_flood=True)) if self._refuses_with_tls else excess
         with contextlib.suppress(OSError):  # `_accept` meets the same error next
             while excess > 0 and answers > 0:
                 accepted, address = listening.accept()
@@ -227,7 +227,7 @@ class Listener:
                 if self._refuses_with_tls and has_waited(accepted, FLOOD_WAIT_SECONDS):
                     accepted.close()
                 else:
-                    self._start_refusal(accepted, str(address[0]))
+                    self._start_refusal(accepted, str(address[0]), is_flood=True)
                     answers -= 1
                 excess, self._flooded_at = excess - 1, now
                 self._limiter.count_refusal()
@@ -262,8 +262,8 @@ class Listener:
         self._warn("rejecting connections: the limit is reached", address=address, open=self._limiter.count)
         self._start_refusal(accepted, address)
 
-    def _start_refusal(self, accepted: socket.socket, address: str) -> None:
-        if not self._refuses_with_tls or self._slots.count_free() <= 0:
+    def _start_refusal(self, accepted: socket.socket, address: str, *, is_flood: bool = False) -> None:
+        if not self._refuses_with_tls or self._slots.count_free(is_flood=is_flood) <= 0:
             self._close_gracefully(accepted)
             return
         has_header = self._proxies is not None and self._proxies.proxy_protocol and self._proxies.trusts(address)

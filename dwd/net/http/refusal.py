@@ -14,7 +14,9 @@ from dwd.net.http.sockets import has_sent_nothing
 DISCARDED_BYTES_MAX = 256 * KIB
 RESERVED_MAX, RESERVED_SHARE = 64, 8
 """The slots for refusals beyond the connection limit: 1/RESERVED_SHARE of that limit, up to RESERVED_MAX."""
-SLOTS_MAX = 2_048
+SLOTS_MAX = 256
+"""Applies outside a flood, so that an address at its own limit cannot use up the permits of other clients."""
+FLOOD_SLOTS_MAX = 2_048
 """A refusal holds its slot for three round trips. With few slots, distance would limit refusals before CPU does."""
 SILENT_SECONDS = 1.0
 
@@ -30,8 +32,9 @@ class RefusalSlots:
         self._reserved = min(RESERVED_MAX, 1 + limiter.limits.connections // RESERVED_SHARE)
         self.connections: set[socket.socket] = set()
 
-    def count_free(self) -> int:
-        return min(SLOTS_MAX, self._reserved + self._count_unused_permits() // 2) - len(self.connections)
+    def count_free(self, *, is_flood: bool = False) -> int:
+        slots_max = FLOOD_SLOTS_MAX if is_flood else SLOTS_MAX
+        return min(slots_max, self._reserved + self._count_unused_permits() // 2) - len(self.connections)
 
     def is_listener_full(self) -> bool:
         """Returns whether all permits and the reserve are in use. One address at its own limit cannot cause that."""

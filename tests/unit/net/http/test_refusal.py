@@ -16,6 +16,7 @@ from dwd.net.http import listener as listener_module
 from dwd.net.http.limiter import ConnectionLimiter, ConnectionLimits
 from dwd.net.http.listener import Listener
 from dwd.net.http.protocol import BUSY_RESPONSE
+from dwd.net.http.sockets import measure_backlog
 from dwd.runtime.clock import SystemClock
 from tests.s3.certificate import self_signed
 from tests.support.fakes.manual_clock import ManualClock
@@ -98,12 +99,15 @@ async def test_handshakes_of_a_crowd_do_not_evict_each_other(addresses: int, sec
     assert (limiter.admit(HOST, Mock()) is not None) == cut.called == is_evicted
 
 
-async def test_hundreds_of_distant_clients_are_refused_at_once(tmp_path, monkeypatch):
+@pytest.mark.parametrize(("flood_from", "slots"), [(0, range(300, 321)), (256, [256])], ids=["flood", "one-address"])
+async def test_only_a_flood_gets_more_slots(tmp_path, monkeypatch, flood_from, slots):
     monkeypatch.setattr("dwd.net.http.refusal.SILENT_SECONDS", 600)
-    async with open_full_listener(tmp_path, connections=8_192, backlog=512) as (listener, port, _):
+    monkeypatch.setattr(listener_module, "FLOOD_WAIT_SECONDS", 600)
+    monkeypatch.setattr(listener_module, "FLOOD_SECONDS", 600)
+    monkeypatch.setattr(listener_module, "FLOOD_OPEN_MIN", flood_from)
+    async with open_full_listener(tmp_path, connections=8_192, backlog=320) as (listener, port, _):
         with ExitStack() as cleanup:
-            clients = [cleanup.enter_context(socket.create_connection((HOST, port))) for _ in range(300)]
-            await until(lambda: len(listener._slots.connections) == len(clients))
-            clients[-1].sendall(b"GET / HTTP/1.1\r\n\r\n")
-            clients[-1].setblocking(False)
-            assert await asyncio.get_running_loop().sock_recv(clients[-1], 1_024) == BUSY_RESPONSE
+            for _ in range(320):
+                cleanup.enter_context(socket.create_connection((HOST, port)))
+            await until(lambda: measure_backlog(listener._sockets[0])[0] == 0)
+            assert len(listener._slots.connections) in slots
