@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from functools import lru_cache, partial, wraps
-from inspect import Parameter, signature
+from inspect import Parameter, ismethod, signature
 from typing import Any, TypeVar, cast
 
 T = TypeVar("T")
@@ -29,9 +29,14 @@ def bind_new_keywords(method: Method, /, **keywords: object) -> Method:
 
     Such an override runs without the arguments, so use this only where the earlier behavior is still correct.
     """
-    if _has_parameters(getattr(method, "__func__", method), *keywords):
-        return cast("Method", partial(method, **keywords))
-    return method
+    return cast("Method", partial(method, **keywords)) if accepts_keywords(method, *keywords) else method
+
+
+def accepts_keywords(method: Callable[..., object], *names: str) -> bool:
+    """Returns whether the method can be called with these keyword arguments."""
+    if ismethod(method):
+        return _has_parameters(method.__func__, *names)
+    return _has_parameters.__wrapped__(method, *names)  # a cache would keep the arguments of a partial alive
 
 
 @lru_cache(maxsize=64)
