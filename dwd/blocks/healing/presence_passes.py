@@ -9,7 +9,7 @@ import math
 from collections.abc import Collection
 
 from dwd.base.clock import Clock
-from dwd.base.former_keywords import bind_new_keywords
+from dwd.base.former_keywords import accepts_keywords
 from dwd.base.ids import BlockId, DeviceId, GroupId
 from dwd.base.units import DAY_SECONDS
 from dwd.blocks.healing.presence import Presence
@@ -41,9 +41,8 @@ class PresencePasses:
         if group not in self._rest_until:
             self._rest_until[group] = 0.0
             age_seconds = (self._clock.unix_ms() - last.began_ms) / 1000
-            if last.is_finished and age_seconds >= 0:
-                record_pass = bind_new_keywords(self._presence.asked, age_seconds=age_seconds)
-                record_pass(group, self._list_up_since(last.began_ms))
+            if last.is_finished and age_seconds >= 0 and accepts_keywords(self._presence.asked, "age_seconds"):
+                self._presence.asked(group, self._list_up_since(last.began_ms), age_seconds=age_seconds)
         if self._clock.monotonic() < self._rest_until[group] or not self._presence.due(group):
             return None
         current = await self._passes.resume(_pass_name(walk), period_seconds=0)

@@ -15,7 +15,6 @@ from dwd.api.s3.core.versions import read_versioning
 from dwd.api.s3.operations.bucket_documents import CORS_BYTES_MAX, LIFECYCLE_BYTES_MAX, TAGGING, TAGGING_BYTES_MAX
 from dwd.api.s3.operations.bucket_settings import DOCUMENT_BYTES_MAX
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, PermissionDenied
-from dwd.base.former_keywords import bind_new_keywords
 from dwd.base.versions import LockMode, Versioning
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, SUSPENDED, VERSIONING
 from dwd.objects.access.document import read_policy
@@ -54,14 +53,15 @@ class BucketConfigurationServicer(bucket_configuration_pb2_grpc.BucketConfigurat
         self, request: pb.BucketDocumentRequest, context: object
     ) -> pb.BucketConfigurationInfo:
         stored = await _validate_and_encode(request.kind, request.document.strip().encode())
-        replaces = await self._read_if_unchanged(request) if request.seen_sha256 else None
+        condition = {"replaces": await self._read_if_unchanged(request)} if request.seen_sha256 else {}
         if stored and request.kind == LIFECYCLE:  # S3 sets `small_objects` with a header
             current = await self._objects.document(self._caller, request.bucket, LIFECYCLE, deadline=self._deadline())
             rules = lifecycle_rules.decode_rules(stored)
             small_objects = lifecycle_rules.decode_rules(current).small_objects if current else rules.small_objects
             stored = lifecycle_rules.encode_rules(replace(rules, small_objects=small_objects))
-        set_document = bind_new_keywords(self._objects.set_document, replaces=replaces)
-        await set_document(self._caller, request.bucket, request.kind, stored, deadline=self._deadline())
+        await self._objects.set_document(
+            self._caller, request.bucket, request.kind, stored, deadline=self._deadline(), **condition
+        )
         return await self._read_configuration(request.bucket)
 
     async def SetBucketPolicy(self, request: pb.SetBucketPolicyRequest, context: object) -> pb.BucketConfigurationInfo:
