@@ -47,7 +47,7 @@ class Topology:
     removed: tuple[RemovedNodeRow, ...] = ()
     staged_layout: StagedLayoutRow | None = None
     authority_rows: tuple[AuthorityRow, ...] = ()
-    """The trusted certificate authorities other than the signing one."""
+    """The certificate authorities that are trusted but do not sign certificates."""
 
     def authorities(self) -> tuple[bytes, ...]:
         """Returns the PEM certificates of all trusted authorities, the signing one first."""
@@ -70,9 +70,10 @@ class Topology:
         return next((row for row in self.devices if row.device == device), None)
 
     def setting(self, name: str) -> str:
-        """Returns a setting's value, or an empty string.
+        """Returns a setting's value, or an empty string if it is not set.
 
-        Every bucket may add settings, so a long list is bisected. That relies on the rows being sorted by name.
+        The list can be long, because every bucket may add settings. Long lists use binary search, so the rows must be
+        sorted by name.
         """
         rows = self.settings
         if len(rows) > _SETTINGS_SCANNED_MAX:
@@ -150,7 +151,10 @@ class BoxesAnswer:
 
 @frozen
 class ListBoxes(Query[BoxesAnswer]):
-    """Lists the secrets of one kind that the cluster keyring encrypts, in name order, starting after `after`."""
+    """Lists the encrypted secrets of one kind in name order, starting after `after`.
+
+    A "box" is a secret that is encrypted with the cluster keyring.
+    """
 
     kind: BoxKind
     after: str = ""
@@ -283,7 +287,10 @@ class JobsAnswer:
 
 @frozen
 class ListJobs(Query[JobsAnswer]):
-    """Lists jobs older than `before` (0 means no bound), newest first. `over` includes finished jobs."""
+    """Lists the jobs older than job `before` (0 means no bound), newest first.
+
+    Finished jobs are included only if `over` is true.
+    """
 
     before: JobId = NEWEST
     limit: int = 100

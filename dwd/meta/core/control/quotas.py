@@ -2,7 +2,7 @@
 
     quotas   holder, name | bytes, objects
 
-A quota is deleted with its bucket or user. A quota over all regions is stored in the holder's replicated account.
+A quota is deleted with its bucket or user. A quota across all regions is part of its holder's replicated state.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ def delete_quota(control: Control, holder: Holder, name: str) -> None:
 
 
 def read_federation_quota(reader: Reader, holder: Holder, name: str) -> Quota:
-    """Returns the quota over all regions, or NO_QUOTA. The later of two concurrent changes wins."""
+    """Returns the quota that applies across all regions, or NO_QUOTA. The later of two concurrent changes wins."""
     values = _find_account(reader, holder, name).notes.values(accounts.QUOTA) if accounts.is_replicated(reader) else ()
     if not values:
         return NO_QUOTA

@@ -27,7 +27,7 @@ REMOTES_MAX = 100
 AUTHORITY_BYTES_MAX = 32 * 1024
 SEALED_BYTES_MAX = 8 * 1024
 ARGUMENT = "remote"
-"""The argument by which jobs name a remote."""
+"""The name of the job argument that says which remote a job uses."""
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9._-]{0,62}")
 _TABLE = """
 CREATE TABLE remotes (

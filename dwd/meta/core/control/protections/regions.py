@@ -2,8 +2,8 @@
 
 Each bucket name has a protection account (a CRDT map), with one note (an entry) for each protection:
 
-    label:DIGEST, retention:CLASS, hold:CLASS:NAME   a classification with that one entry
-    exception:CLASS                                  the seconds of the cluster's retention that the bucket stays below
+    label:DIGEST, retention:CLASS, hold:CLASS:NAME   a classification that contains only this protection
+    exception:CLASS                                  the cluster-wide retention (seconds) that the bucket is exempt from
     framework:NAME                                   "on"
 
 An edit removes only the notes that it has seen, and the longest of concurrent retentions wins.
@@ -67,14 +67,14 @@ def read_protection_account(reader: Reader, name: str) -> Account:
 
 
 def list_protected_names(reader: Reader) -> list[str]:
-    """Returns the bucket names that have an account of replicated protections."""
+    """Returns the names of the buckets that have a protection account, the replicated record of their protections."""
     statement = "SELECT name FROM accounts WHERE kind = ? AND name GLOB ? ORDER BY 1"
     rows = reader.rows(statement, (AccountKind.USER, f"{PROTECTIONS}*")) if is_replicated(reader) else ()
     return [name.removeprefix(PROTECTIONS) for (name,) in rows]
 
 
 def start_replication(control: Control, at: At) -> None:
-    """Adds all existing protections to their accounts when the cluster becomes a region."""
+    """Starts replicating all existing protections. It is called when the cluster becomes a region of a federation."""
     for name in (ALL_BUCKETS, *stored.list_classified_buckets(control.tx)) if is_replicated(control.tx) else ():
         share(control, name, UNCLASSIFIED, stored.read(control.tx, name) or UNCLASSIFIED, at)
     for (key,) in list(control.tx.rows("SELECT name FROM settings WHERE value = 'on' ORDER BY 1")):
@@ -83,7 +83,7 @@ def start_replication(control: Control, at: At) -> None:
 
 
 def share(control: Control, name: str, before: Classification, after: Classification, at: At) -> None:
-    """Records a local change of classification in the accounts, so that it reaches other regions."""
+    """Replicates a local change of classification to the other regions, by recording it in the replicated accounts."""
     tx = control.tx
     if not is_replicated(tx) or before == after == UNCLASSIFIED:
         return
@@ -99,7 +99,10 @@ def share(control: Control, name: str, before: Classification, after: Classifica
 
 
 def replicate_documents(control: Control, bucket: str, kinds: Iterable[str], at: At) -> None:
-    """Replicates the documents that were set on a bucket because of its protections."""
+    """Replicates the bucket's configuration documents of the given kinds.
+
+    It is called for documents that a protection has set, such as the one that enables versioning.
+    """
     changes = {
         DOCUMENT + kind: stored.read_document(control.tx, bucket, kind).decode(DOCUMENT_ENCODING) for kind in kinds
     }
@@ -115,7 +118,10 @@ def replicate_framework(control: Control, name: str, framework: Framework, at: A
 
 
 def apply_account(control: Control, old: Account, new: Account, at: At) -> None:
-    """Updates the local framework settings and classifications to match an account after a merge."""
+    """Updates the local compliance framework settings and classifications after another region's edits were merged.
+
+    `old` and `new` are the protection account before and after the merge.
+    """
     name = new.name.removeprefix(PROTECTIONS)
     for framework in Framework:
         was_noted, is_noted = (bool(account.notes.values(_FRAMEWORK + framework)) for account in (old, new))
@@ -132,7 +138,7 @@ def apply_account(control: Control, old: Account, new: Account, at: At) -> None:
 
 
 def update_classification(control: Control, name: str, at: At, *, record: bool = True) -> None:
-    """Updates the stored classification of `name` to match the accounts.
+    """Recomputes the classification of bucket `name` from its replicated accounts, and stores it.
 
     With `record`, it writes an event for each protection that ends.
     """
@@ -160,7 +166,10 @@ def update_classification(control: Control, name: str, at: At, *, record: bool =
 
 
 def find_unapplied_account(reader: Reader, name: str) -> Account | None:
-    """Returns the account if it is not fully applied, because it arrived before control group version 19."""
+    """Returns the protection account of `name` if the local settings do not match it yet, and otherwise None.
+
+    That happens if the account arrived before the control group reached version 19.
+    """
     account = read_protection_account(reader, name)
     lacks_framework = any(
         account.notes.values(_FRAMEWORK + framework) and not _is_on(reader, name, framework) for framework in Framework
@@ -219,7 +228,10 @@ def _compute_classification(reader: Reader, name: str) -> Classification:
 
 
 def _find_uncovered_documents(reader: Reader, name: str) -> Iterator[bytes]:
-    """Yields the classification documents in the bucket's account that the individual notes may not cover yet."""
+    """Yields the whole classification documents that must still be applied from the bucket's own account.
+
+    A document is skipped once its protections have also arrived as individual notes in the protection account.
+    """
     notes = _find_bucket_account(reader, name).notes
     seen = read_protection_account(reader, name).notes.seen
     marks = (note for note in notes.kept if note.name == ITEMISED and note.value.isdecimal())
@@ -248,7 +260,10 @@ def _is_on(reader: Reader, name: str, framework: Framework) -> bool:
 
 
 def _switch_framework(control: Control, name: str, framework: Framework, at: At, *, on: bool) -> None:
-    """Turns a framework on or off. The change enters the settings history, so it is not mistaken for a manual one."""
+    """Turns a compliance framework on or off on behalf of another region.
+
+    The change is added to the settings history, so that it is not mistaken for a manual edit.
+    """
     change = ChangeSettings(
         edits=(SettingEdit(key=_make_setting_key(name, framework), value="on" if on else ""),), by=ANOTHER_REGION
     )

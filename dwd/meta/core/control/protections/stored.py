@@ -59,7 +59,7 @@ def read_cluster_wide(reader: Reader) -> Classification:
 
 
 def list_classified_buckets(reader: Reader) -> list[str]:
-    """Returns the buckets that have a classification, also the deleted ones."""
+    """Returns the names of the buckets that have a classification, including deleted buckets."""
     rows = reader.rows("SELECT path FROM records WHERE path > ? AND path < ?", (FOLDER, f"{RECORD_KIND}0"))
     deleted = {path.removeprefix(FOLDER) for (path,) in rows} - {ALL_BUCKETS}
     return sorted(deleted.union(documents.buckets_with_document(reader, CLASSIFICATION)))
@@ -73,8 +73,8 @@ def read_document(reader: Reader, bucket: str, kind: str = CLASSIFICATION) -> by
 def write(control: Control, name: str, value: Classification, at: At) -> list[str]:
     """Stores the classification in the bucket's document, or in a record if there is no such bucket.
 
-    It enables versioning and object lock if the classification retains objects and the bucket has no lock yet. Returns
-    the kinds of those two documents if it set them.
+    If the classification has a retention or hold and the bucket has no object lock yet, this also enables versioning
+    and object lock. It then returns the kinds of those two documents, and otherwise an empty list.
     """
     exists = control.tx.row("SELECT 1 FROM buckets WHERE name = ?", (name,)) is not None
     _write_record(control, name, b"" if exists else encode_classification(value), at)

@@ -26,8 +26,8 @@ class RecordRow:
 class SetRecord:
     """Stores a record, or deletes it if `body` is empty.
 
-    `expected` is the revision that it must have. If `sealed` is None, its secret stays unchanged. Fails with Conflict
-    meta.record_changed, InvalidArgument or Busy.
+    If `expected` is set, the record must currently have that revision. If `sealed` is None, the record's encrypted
+    secret stays unchanged. Fails with Conflict meta.record_changed, InvalidArgument or Busy.
     """
 
     path: str

@@ -20,11 +20,11 @@ from dwd.meta.core.tx import At, Reader, Tx, has_table, has_version
 
 VERSION = 13
 TOGETHER_VERSION = 16
-"""From this version on, one command changes several records."""
+"""The first version of the control group in which one command can change several records."""
 RECORDS_MAX = 200_000
 PAGE_MAX = 1_000
 PAGE_BYTES = 512 * 1024
-"""A page ends with the first record that brings its total size above this many bytes."""
+"""The size limit of a page. The record that exceeds the limit is the last one on the page."""
 _TABLE = """
 CREATE TABLE records (
     path TEXT PRIMARY KEY,
@@ -64,7 +64,7 @@ def set_records(control: Control, command: SetRecords, at: At) -> Receipt:
 
 
 def list_records(reader: Reader, query: ListRecords) -> RecordsAnswer:
-    """Answers ListRecords."""
+    """Returns one page of the records whose paths begin with the query's prefix, in path order."""
     records: list[RecordRow] = []
     limit, size = max(1, min(query.limit, PAGE_MAX)), 0
     statement = "SELECT path, revision, body, sealed FROM records WHERE path >= ? AND path != ? ORDER BY path"

@@ -2,8 +2,8 @@
 
 An account is a CRDT map (`dwd.base.crdt.notes`) whose entries are called notes:
 
-    user     born = "admin" or "user", disabled
-    key      user = "BIRTH NAME", where BIRTH is the dot of its user's `born`; disabled
+    user     born = "admin" or "user" (set when the user is created); disabled
+    key      user = "BIRTH NAME", where BIRTH is the ID of the edit that created the user; disabled
     bucket   live, owner, at-rest = "COMPRESSION ENCRYPTION KEY", document:KIND, merged-into = IDENTITY
 
 Users and buckets may have quota = "BYTES OBJECTS".
@@ -43,15 +43,18 @@ MERGED_INTO = "merged-into"
 QUOTA = "quota"
 ADMIN = "admin"
 PROTECTIONS = "protections/"
-"""The name prefix of the accounts that `dwd.meta.core.control.protections.regions` describes."""
+"""The name prefix of the accounts that replicate a bucket's labels, retentions and holds.
+
+See `dwd.meta.core.control.protections.regions`.
+"""
 DOCUMENT_ENCODING = "latin-1"
-"""Converts arbitrary bytes to text and back."""
+"""The encoding used to store bucket documents as text. It converts arbitrary bytes to text and back."""
 PAGE_ACCOUNTS, PAGE_BYTES = 100, 256 * KIB
 _SELECT = "SELECT kind, name, identity, notes, changed FROM accounts"
 
 
 def is_replicated(reader: Reader) -> bool:
-    """Returns whether this cluster is a region that shares accounts."""
+    """Returns whether this cluster replicates its users, keys and buckets to other regions."""
     return schema.is_supported(reader) and reader.row("SELECT 1 FROM account_sums") is not None
 
 
@@ -69,7 +72,10 @@ def identity_of(reader: Reader, bucket: str) -> int:
 
 
 def next_edit_id(reader: Reader, at: At) -> Stamp:
-    """Returns the dot (timestamp and region) of the next edit. It stays the same until `put` is called."""
+    """Returns the ID of the next edit, which consists of a timestamp and a region (a CRDT dot).
+
+    Repeated calls return the same ID until `put` is called.
+    """
     ((own, head),) = reader.rows("SELECT own, head FROM account_sums")
     return next_dot(head, at.stamp, own)
 
@@ -80,7 +86,7 @@ def edit(control: Control, old: Account, changes: Mapping[str, str | None], at: 
 
 
 def put(control: Control, old: Account, new: Account, at: At) -> None:
-    """Stores the account as the newest change, and updates the digest of all accounts."""
+    """Stores the account, marks it as the most recently changed, and updates the digest of all accounts."""
     tx, changed = control.tx, next_edit_id(control.tx, at)
     names = {note.name for note in new.notes.kept}
     revoked = new.kind is not AccountKind.BUCKET and (DISABLED in names or names <= {QUOTA})
@@ -135,7 +141,10 @@ def _read_protections(reader: Reader, row: Row) -> list[Row]:
 def _take_page(
     rows: Iterable[Row], prerequisites: Callable[[Row], list[Row]] = lambda _: []
 ) -> tuple[list[Row], int, bool]:
-    """Returns a page of rows, its last position, and whether there are more. Each row follows its `prerequisites`."""
+    """Returns one page of account rows, the change timestamp at which the page ends, and whether more rows remain.
+
+    The rows that `prerequisites` returns for a row are placed before that row.
+    """
     taken: dict[Row, None] = {}
     size = until = 0
     for row in rows:

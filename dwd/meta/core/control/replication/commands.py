@@ -27,12 +27,17 @@ class LearnCharter:
     revision: int
     charter: bytes
     replaces: int = 0
-    """If nonzero, the command applies only while this revision is stored, and may then name another federation."""
+    """The revision that must currently be stored for the command to apply, or 0 for no such condition.
+
+    If it is nonzero, the new config may belong to a different federation.
+    """
 
 
 @frozen
 class VoteOnCharter:
-    """A Paxos vote on the federation config that follows `revision`: a promise, or an accept if `proposal` is set.
+    """Casts a Paxos vote on the federation config that follows `revision`.
+
+    The vote is an accept if `proposal` is set, and otherwise a promise.
 
     It does nothing if a higher ballot was promised, or if the stored config has another revision.
     """
@@ -104,7 +109,10 @@ class ReviveBucket:
 
 @frozen
 class MergeBuckets:
-    """Merges the bucket `identity` into the bucket `into` of the same name, which keeps its owner and settings.
+    """Merges two buckets that have the same name.
+
+    `identity` identifies the bucket that ends. `into` identifies the surviving bucket, which keeps its owner and
+    settings.
 
     Fails with Conflict geo.no_clash.
     """
@@ -126,7 +134,10 @@ class AccountsAnswer:
 
 @frozen
 class ListAccounts(Query[AccountsAnswer]):
-    """Lists the accounts that changed after `after`: only revoked accounts if `revoked`, otherwise only the rest."""
+    """Lists the accounts that changed after the timestamp `after`.
+
+    If `revoked` is true, it lists only disabled or deleted users and keys. Otherwise it lists all other accounts.
+    """
 
     after: Stamp
     revoked: bool
@@ -134,7 +145,7 @@ class ListAccounts(Query[AccountsAnswer]):
 
 @frozen
 class AccountsSummary:
-    """A summary for comparing regions: equal accounts give an equal `digest`.
+    """A summary of a region's accounts. Two regions with the same accounts have the same `digest`.
 
     `unsettled` holds some of the buckets that this region still has to create or delete.
     """

@@ -19,7 +19,7 @@ from dwd.meta.core.tx import Reader
 
 
 def store_decided_config(control: Control, command: LearnCharter) -> bool:
-    """Applies LearnCharter. Returns whether this is the cluster's first federation config."""
+    """Stores a federation config that Paxos has decided. Returns whether it is the cluster's first config."""
     check_blob(command.charter)
     row = control.tx.row("SELECT federation, own, revision FROM charter")
     if command.replaces:

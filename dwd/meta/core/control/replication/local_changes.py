@@ -46,9 +46,10 @@ def start_replication(control: Control, own: RegionId, at: At) -> None:
 
 
 def list_implied_commands(control: Control, command: commands.ControlCommand) -> list[commands.ControlCommand]:
-    """Returns the commands that `command` implies.
+    """Returns the additional commands that `command` implies, for replication to other regions.
 
-    Deleting a user deletes all keys under that name, even those of another user with the same name.
+    Deleting a user also deletes every access key under that user name. This includes keys that belong to a different
+    user with the same name.
     """
     if not isinstance(command, commands.DeleteUser) or not accounts.is_replicated(control.tx):
         return []
