@@ -1,9 +1,10 @@
 """Finds diverged replicas by comparing the state hashes that they recorded at one checkpoint.
 
 A replica's hash is ignored if the replica is in quarantine, or if its scan found rows that differ from those written.
-The correct hash is the one that more than half of all data voters recorded, counting those that did not answer.
-Fewer prove nothing, because the silent voters may agree with the other side. So with two data voters neither is ever
-declared wrong, and an operator must resolve their disagreement.
+
+A hash is correct if more than half of all voters that store data recorded it. Voters that did not answer count toward
+the total, because they may have a different hash. So if only two voters store data, neither is ever declared wrong, and
+an operator must resolve their disagreement.
 """
 
 from __future__ import annotations
@@ -64,7 +65,7 @@ class StateComparison:
     wrong: tuple[DivergedReplica, ...]
     disputed: str
     complete: bool
-    """Every member that can report has done so, and asking again would add nothing."""
+    """Whether every member that can report has done so. If true, asking again would add nothing."""
 
 
 def compare_states(members: Sequence[MemberReport], index: int) -> StateComparison:

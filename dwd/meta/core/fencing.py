@@ -1,7 +1,8 @@
 """Fencing tokens for jobs. Each command that a job sends carries the job's ID and lease epoch.
 
-A runner that paused beyond its lease may resume while another runs the job. The control group knows each
-job's lease and refuses any other; a shard keeps the highest epoch that it saw of each job, and refuses lower ones.
+A job runner may pause until its lease has expired, and then resume while another runner has the job. The control group
+knows each job's current lease, and refuses commands with any other lease. A shard remembers the highest epoch that it
+has seen for each job, and refuses lower epochs.
 
 Source: Kleppmann, "How to do distributed locking" (fencing tokens).
 """

@@ -1,6 +1,6 @@
 """Tracks the shard splits and merges in progress.
 
-Every command except BeginResharding does nothing for a resharding that has ended.
+Once a resharding has ended, commands about it do nothing. BeginResharding is the exception.
 
 Invariants: a shard is part of at most one resharding. A group ID is never reused, and its key range is fixed.
 """

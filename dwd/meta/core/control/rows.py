@@ -22,11 +22,11 @@ class DeviceState(IntEnum):
     ACTIVE = 0
     """Holds data and takes new fragments."""
     FAILED = 1
-    """Has I/O errors or a missing directory, although its node is up. It is never written to."""
+    """The device has I/O errors or a missing directory, although its node is up. It is never written to."""
     LOST = 2
-    """Is permanently lost. Its data is rebuilt elsewhere."""
+    """The device is permanently lost. Its data is rebuilt elsewhere."""
     RETIRED = 3
-    """Emptied on purpose."""
+    """The device was emptied on purpose."""
     DRAINING = 4
     """Works, but is being emptied. It serves reads, takes no new fragments and is left out of new layouts."""
     READ_ONLY = 5
@@ -40,20 +40,23 @@ class NodeStanding(IntEnum):
     DRAINING = 1
     """Its data and Raft votes are moving to other nodes, and it takes no new ones. Its gateway keeps serving."""
     DRAINED = 2
-    """Holds nothing that anybody needs, and may be removed."""
+    """The node stores nothing that is still needed, and may be removed."""
 
 
 class BucketState(IntEnum):
     ACTIVE = 0
     DELETING = 1
-    """The shards are being sealed and checked for objects. The bucket rejects writes, and may become ACTIVE again."""
+    """The bucket rejects writes while its shards are closed to writes and checked for objects.
+
+    It may become ACTIVE again.
+    """
 
 
 class Encryption(IntEnum):
     """A bucket's default encryption, for requests that specify none."""
 
     OFF = 0
-    """Blocks are not encrypted. Inline data always is."""
+    """Blocks are not encrypted. Data that is stored inline in the metadata is always encrypted."""
     ON = 1
     """Each object is encrypted with its own data key, which the bucket's key wraps."""
     NAMED_KEY = 2
@@ -87,7 +90,7 @@ class Role(IntEnum):
     AUDITOR = 0
     """May read everything except object data, and change nothing."""
     BACKUP = 1
-    """Reads everything, objects too, and changes nothing."""
+    """May read everything, including object data, and change nothing."""
     OPERATOR = 2
     """Runs the cluster, but cannot manage users, keys, operators or the certificate authority."""
     ADMIN = 3
@@ -96,7 +99,7 @@ class Role(IntEnum):
 
 @frozen
 class NodeAddresses:
-    """host:port of each listener as other nodes and clients reach it."""
+    """The host:port addresses at which other nodes and clients reach a node's listeners."""
 
     grpc: str
     s3: str
@@ -105,7 +108,7 @@ class NodeAddresses:
 
 @frozen
 class Domain:
-    """Failure domains, largest first; the node itself is the smallest."""
+    """The failure domains that a node belongs to, largest first. The node itself is the smallest domain."""
 
     region: str = ""
     zone: str = ""
@@ -150,7 +153,7 @@ class DeviceRow:
     state_since: Stamp
     reason: str
     rack: str
-    """Overrides the node's rack when not empty (a shelf of disks may be a domain of its own)."""
+    """The device's rack, which overrides the node's if not empty. A disk shelf may be a failure domain of its own."""
     zone: str = ""
     """Overrides the node's zone when not empty."""
     draining: bool = False
@@ -159,9 +162,10 @@ class DeviceRow:
 
 @frozen
 class LayoutRow:
-    """A version of the map from blocks to devices. `layout` is opaque here.
+    """One version of the map from blocks to devices. The control group does not interpret the bytes in `layout`.
 
-    Every layout that a block row may reference is kept. Of the unreferenced (`retired`) ones, only the newest remain.
+    A layout is kept as long as any block may refer to it. After that it is marked `retired`, and only the newest
+    retired layouts are kept.
     """
 
     epoch: LayoutEpoch
@@ -220,7 +224,10 @@ class AccessKeyRow:
     access_key: str
     user: str
     sealed_secret: bytes = field(repr=False)
-    """The secret, encrypted with the cluster keyring by the key's creator. The context is the access key ID."""
+    """The secret key, encrypted with the cluster keyring by whoever created the access key.
+
+    The access key ID is used as the encryption context.
+    """
     standing: Standing
     created: Stamp
 
@@ -233,7 +240,7 @@ class NamedKeyRow:
     standing: Standing
     created: Stamp
     sealed_key: bytes = field(repr=False)
-    """Encrypted with the cluster keyring (dwd.net.keys.data_keys)."""
+    """The key material, encrypted with the cluster keyring (dwd.net.keys.data_keys)."""
 
 
 class BoxKind(IntEnum):
@@ -301,7 +308,7 @@ class JoinTokenRow:
 
 @frozen
 class ShardRange:
-    """`group` owns keys from `start` (see `shard_key`) up to the next range's start."""
+    """The key range of the shard `group`. It runs from `start` (see `shard_key`) up to the next range's start."""
 
     start: bytes
     group: GroupId
@@ -312,7 +319,7 @@ class ClusterRow:
     cluster: ClusterId
     name: str
     authority_certificate: bytes
-    """PEM of the cluster's certificate authority; public."""
+    """The public certificate of the cluster's certificate authority, in PEM format."""
     sealed_authority_key: bytes
     keyring_version: int
     created: Stamp
@@ -334,7 +341,7 @@ class AuthorityRow:
     name: str
     """The authority's name, as assigned by `dwd.net.pki.trust`."""
     certificate: bytes
-    """PEM; public."""
+    """The authority's public certificate, in PEM format."""
     sealed_key: bytes = field(repr=False)
     """The encrypted private key. It is empty for an OLD authority."""
     state: AuthorityState
@@ -400,7 +407,7 @@ class ApiTokenRow:
     user: str
     """The user as whom a reader or writer acts; empty for operator roles."""
     scopes: tuple[TokenScope, ...]
-    """If empty, the token has access wherever its user does."""
+    """The buckets and prefixes that the token is limited to. If empty, it has access wherever its user does."""
     digest: bytes = field(repr=False)
     expires_unix_ms: int
     standing: Standing

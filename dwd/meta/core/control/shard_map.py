@@ -13,7 +13,9 @@ SHARDS_MAX = 100_000
 
 @frozen
 class Resharding:
-    """A split of one parent shard, or a merge of two, over the shard keys [start, end). The halves meet at `cut`.
+    """A split of one parent shard, or a merge of two parent shards.
+
+    It covers the shard keys [start, end). `cut` is the boundary between the two halves of that range.
 
     Each node in `voters` has a replica of every parent. `ready` lists the nodes that are ready for the parents to
     close. `born` lists the nodes that have created the child shards. `published` means that the shard map contains the

@@ -1,7 +1,9 @@
 """Merges another region's replicated state (accounts) into ours, and updates the user, key and bucket rows.
 
-Accounts may arrive in any order. A key is disabled until its user arrives. A bucket owner who has not arrived, or was
-deleted elsewhere, is a disabled user. Deleting a bucket involves its shards, so `dwd.regions.accounts` does that.
+Accounts may arrive in any order. An access key stays disabled until its user arrives. If a bucket's owner has not
+arrived, or was deleted in another region, the owner is stored as a disabled user.
+
+This module does not delete buckets, because that involves their shards. `dwd.regions.accounts` deletes them.
 """
 
 from __future__ import annotations
@@ -51,7 +53,10 @@ _VERSIONING, _OBJECT_LOCK = DOCUMENT + VERSIONING, DOCUMENT + OBJECT_LOCK
 
 
 def merge_account(control: Control, command: MergeAccount, at: At) -> None:
-    """Applies MergeAccount, or raises one of its errors before the first write."""
+    """Merges an account from another region, and updates the local rows to match.
+
+    The errors listed in MergeAccount are raised before the first write.
+    """
     theirs = command.account
     old = accounts.find(control.tx, theirs.kind, theirs.name, theirs.identity)
     new = replace(old, notes=merge_notes(old.notes, theirs.notes))
@@ -122,9 +127,9 @@ def _resolve_key_conflict(control: Control, old: Account, new: Account, command:
 
 
 def _update_key_row(control: Control, key: Account, box: bytes, at: At) -> None:
-    """Updates an access key's row to match its account.
+    """Updates an access key's row to match its replicated state.
 
-    A key belongs to one incarnation of its user. A later user with the same name does not get it.
+    If the key's user is deleted and a new user gets the same name, the new user does not inherit the key.
     """
     tx = control.tx
     control.touched.add(Part.USERS)
@@ -243,7 +248,10 @@ def merge_buckets(control: Control, command: MergeBuckets, at: At) -> None:
 
 
 def _collect_inherited_settings(ending: Notes, staying: Notes) -> dict[str, str | None]:
-    """Returns the irreversible settings that `staying` must inherit from `ending`. Enabled versioning wins."""
+    """Returns the settings that the surviving bucket (`staying`) inherits from the merged bucket (`ending`).
+
+    These are versioning and object lock, which cannot be undone. Enabled versioning wins over suspended versioning.
+    """
     changes: dict[str, str | None] = {}
     for note in (_VERSIONING, _OBJECT_LOCK):
         theirs, own = ending.values(note)[-1:], staying.values(note)[-1:]

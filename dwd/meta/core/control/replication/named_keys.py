@@ -1,4 +1,6 @@
-"""Shares the names and states of named keys between regions. Each region generates its own key material.
+"""Replicates the names and states of named (KMS-style) encryption keys between regions.
+
+Each region generates its own key material. A key's replicated state has these entries:
 
     material:REGION   how that region got its key: "created", "replicated" or "vault"
     disabled          "yes"; this wins over a concurrent enabling
@@ -50,12 +52,15 @@ def list_accounts(reader: Reader) -> list[Account]:
 
 
 def list_pending(reader: Reader) -> list[Account]:
-    """Returns the named keys that `reconcile` has not processed in this region, such as those before version 20."""
+    """Returns the replicated state of each named key that `reconcile` has not processed in this region.
+
+    Examples are the keys that were created before control group version 20.
+    """
     return [account for account in list_accounts(reader) if not account.notes.values(_own_material_field(reader))]
 
 
 def start_replication(control: Control, at: At) -> None:
-    """Shares the keys that a cluster has when it becomes a region."""
+    """Starts replicating the existing named keys. It is called when the cluster becomes a region of a federation."""
     for account in list_accounts(control.tx):
         reconcile(control, account.name.removeprefix(PREFIX), at)
 

@@ -31,7 +31,7 @@ class ChangeSettings:
 
 @frozen
 class SettingChangeRow:
-    """What one version did to one key. An empty text means that the key was not set."""
+    """The change of one setting in one settings version. An empty `before` or `after` means that it was not set."""
 
     version: int
     key: str

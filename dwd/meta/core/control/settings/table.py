@@ -2,7 +2,7 @@
 
     setting_changes   version, key | before, after, changed, by, reason
 
-Invariants: versions count up by one. The oldest are dropped whole, and the newest never is.
+Invariants: versions count up by one. Trimming drops whole versions, oldest first, and never the newest version.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from dwd.meta.core.tx import At, Reader, Tx, has_table, has_version
 VERSION = 15
 SETTINGS_MAX = 10_000
 CHANGES_KEPT = 1_000
-"""The number of history rows retained. They fit in one response, even with the longest values."""
+"""The number of history rows retained. This many rows fit in one response, even with the longest values."""
 EDITS_MAX = CHANGES_KEPT // 2
 _TABLE = """
 CREATE TABLE setting_changes (
@@ -100,7 +100,10 @@ def history(reader: Reader, query: GetSettingsHistory) -> SettingsHistory:
 
 
 def delete_overrides(control: Control, scope: Scope) -> None:
-    """Removes a deleted node's or bucket's overrides. A new bucket of that name inherits only compliance frameworks."""
+    """Removes the setting overrides of a deleted node or bucket.
+
+    A bucket's compliance framework settings are kept, so a new bucket with the same name inherits them.
+    """
     if not has_version(control.tx, VERSION):
         return
     suffix = scope.suffix(scope.level)

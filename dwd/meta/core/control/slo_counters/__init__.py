@@ -1,1 +1,1 @@
-"""SLO counters: the total count and the bad count of each SLO over time."""
+"""SLO counters, which record over time how many events each SLO covered and how many of them were bad."""

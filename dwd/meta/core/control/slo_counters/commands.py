@@ -9,11 +9,14 @@ from dwd.meta.core.query import Query
 
 MINUTE = 60
 QUARTER = 900
-"""The time spans of rows, in seconds. In every time zone, days begin on a quarter hour."""
+"""A row of counters covers a minute or a quarter hour. Both lengths are in seconds.
+
+Quarter hours are used because days begin on a quarter hour in every time zone.
+"""
 
 
 class Dimension(IntEnum):
-    """An attribute by which bad counts are grouped."""
+    """An attribute by which an SLO's bad events are grouped."""
 
     NODE = 0
     BUCKET = 1
@@ -22,7 +25,7 @@ class Dimension(IntEnum):
 
 @frozen
 class TallyCause:
-    """The bad count that is attributed to one node, bucket or error code."""
+    """The number of bad events that are attributed to one node, bucket or error code."""
 
     dimension: Dimension
     name: str
@@ -31,11 +34,12 @@ class TallyCause:
 
 @frozen
 class TallyCell:
-    """One sender's counts for one series, in the minute that begins at `start`.
+    """The SLO counts that one sender collected for one time series, in the minute that begins at `start`.
 
-    Requests and drills are counted in `total` and `bad`, which are summed over senders. Time is counted in two bitmaps,
-    where bit n stands for second n. `seen` marks the observed seconds, and `hit` the bad seconds. So a second counts
-    once, however many nodes report it.
+    Requests and drills are counted in `total` and `bad`, which are summed over senders.
+
+    Time-based SLOs use two bitmaps instead, in which bit n stands for second n. `seen` marks the observed seconds, and
+    `hit` marks the bad seconds. So a second counts once, however many nodes report it.
     """
 
     series: str
@@ -51,7 +55,7 @@ class TallyCell:
 
 @frozen
 class AddTallies:
-    """Adds a batch of SLO counts. A stream numbers its batches from 1, and sends them in that order.
+    """Adds a batch of SLO counts. Each sender (`stream`) numbers its batches from 1, and sends them in that order.
 
     Receipt.existed means that the batch was already added, and nothing changed. Fails with InvalidArgument.
     """
@@ -63,7 +67,7 @@ class AddTallies:
 
 @frozen
 class TallySpan:
-    """Selects the rows that each cover `width` seconds and begin in [start, end)."""
+    """A time range to sum over. It selects the rows that cover `width` seconds each and begin in [start, end)."""
 
     width: int
     start: int
@@ -116,7 +120,10 @@ class TallyRow:
 
 @frozen
 class TallyRowsAnswer:
-    """A series' rows in time order, and its causes, largest first. Neither includes maintenance."""
+    """The quarter-hour counts of one series in time order, and the causes of its bad events, most frequent first.
+
+    Counts collected during maintenance are left out of both.
+    """
 
     rows: tuple[TallyRow, ...] = ()
     causes: tuple[TallyCause, ...] = ()
@@ -124,9 +131,9 @@ class TallyRowsAnswer:
 
 @frozen
 class ListTallies(Query[TallyRowsAnswer]):
-    """Asks for the quarter-hour rows of one series, and for the main sources of its bad counts.
+    """Asks for the quarter-hour counts of one series, and for the main causes of its bad events.
 
-    The limit `causes` applies separately to nodes, buckets and error codes.
+    The answer lists at most `causes` nodes, and as many buckets and error codes.
     """
 
     series: str

@@ -39,7 +39,10 @@ VERSION = 16
 MINUTES_KEPT_SECONDS = 7 * 3_600
 QUARTERS_MAX = 65 * 96
 CAUSES_MAX = 2_000
-"""These three limits apply to each series. The smallest causes are dropped first."""
+"""The maximum number of causes stored per series. The causes with the smallest counts are dropped first.
+
+The two limits above also apply per series.
+"""
 SERIES_MAX = 64
 STREAMS_MAX = 10_000
 COUNT_MAX = 1 << 40
@@ -141,7 +144,7 @@ def _add_cell(tx: Tx, cell: TallyCell) -> None:
 
 
 def _merge_into_row(tx: Tx, cell: TallyCell, width: int) -> int:
-    """Adds the cell to the row of this width. Returns the increase of the bad count."""
+    """Adds one minute's counts to the row that covers `width` seconds. Returns how much the row's bad count grew."""
     start = cell.start // width * width
     key = (cell.series, width, start, int(cell.excluded))
     old = tx.row(
@@ -163,7 +166,7 @@ def _merge_into_row(tx: Tx, cell: TallyCell, width: int) -> int:
 
 
 def _merge_bitmaps(stored: bytes, more: int) -> tuple[bytes, int]:
-    """Returns the union of two sets of seconds, and how many of them are new."""
+    """Returns the union of two bitmaps of seconds, and the number of bits that were not yet set in `stored`."""
     before = int.from_bytes(stored, "little")
     after = before | more
     return after.to_bytes((after.bit_length() + 7) // 8, "little"), after.bit_count() - before.bit_count()
@@ -200,7 +203,7 @@ def _trim_quarters(tx: Tx, series: str) -> None:
 
 
 def _evict_idle_series(tx: Tx) -> None:
-    """Drops the series that have been silent longest, so that one more fits."""
+    """Makes room for one more series by dropping the series that have gone longest without new counts."""
     statement = "SELECT series FROM tallies GROUP BY series ORDER BY max(start) DESC, series LIMIT -1 OFFSET ?"
     for evicted in list(tx.rows(statement, (SERIES_MAX - 1,))):
         tx.run("DELETE FROM tallies WHERE series = ?", evicted)
