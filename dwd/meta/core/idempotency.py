@@ -1,14 +1,15 @@
 """Idempotency keys, which make a request take effect once even if it is retried as a new command.
 
 A session (dwd.meta.core.sessions) detects a command that one node sends twice. But a client may retry at another node
-and upload its data again, which makes a new command with other blocks. Both commands carry the same `Once`. The first
-stores its outcome for KEPT_MS, in its own transaction, and later commands get that outcome.
+and upload its data again, which makes a new command with other blocks. Both commands carry the same idempotency key
+(`Once`). The first command's transaction stores its outcome for KEPT_MS, and later commands get that outcome.
 
-Receipts are stored, and so are errors meant for clients. An error between proposer and group (its code begins with
-`meta.`) is not stored, because it changed nothing and says nothing about the request.
+Successes are stored, and so are errors meant for clients. Internal errors, whose codes begin with `meta.`, are not
+stored. Such an error changed nothing and says nothing about the request.
 
 Source: IETF draft "The Idempotency-Key HTTP Header Field".
-Invariant: a group below VERSION stores nothing, which matches the daemons that lack this feature.
+
+Invariant: a group below VERSION stores nothing, so it behaves like the daemons that lack this feature.
 """
 
 from __future__ import annotations
@@ -53,11 +54,13 @@ def upgrade(tx: Tx) -> None:
 
 
 def find_outcome(tx: Tx, once: Once, at: At) -> Outcome | None:
-    """Returns the request's earlier outcome. On None, the caller applies the command and then calls `store_outcome`.
+    """Returns the stored outcome of an earlier request with this idempotency key.
 
-    An earlier success is returned as Conflict meta.answered_before, from which `extract_earlier_receipt` extracts the
-    receipt. It is an error because the retry changed nothing, so the object does not use the blocks that the retry
-    uploaded. Conflict objects.idempotency_key_reused means that the key belongs to another request.
+    If the result is None, the caller must apply the command and then call `store_outcome`.
+
+    An earlier success is returned as the error Conflict meta.answered_before; `extract_earlier_receipt` gets the
+    original receipt from it. An error is used because the retry changed nothing, so the blocks that it uploaded are
+    unused. Conflict objects.idempotency_key_reused means that the key belongs to another request.
     """
     row = tx.row("SELECT request, answered_ms, outcome FROM answered WHERE key = ?", (once.key,))
     if row is None or row[1] <= stamp_ms(at.stamp) - KEPT_MS:

@@ -23,9 +23,15 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, NodeId, group_kind
 
 GAP = 2
-"""The smallest difference in groups led that causes a transfer. With 1, leadership would move back and forth."""
+"""Leadership is rebalanced only if one node leads at least this many more groups than another.
+
+With a value of 1, leadership would move back and forth.
+"""
 RELIEF = 0.8
-"""A transfer for load must leave both nodes at or below this fraction of the busier node's current load."""
+"""The threshold for moving leadership away from a busy node.
+
+After the move, the load of both nodes must be at most this fraction of the busy node's current load.
+"""
 
 
 @frozen
@@ -80,7 +86,7 @@ def plan_moves(
 
 
 class _Balance:
-    """How many groups each node leads while moves are planned."""
+    """Tracks how many groups each node would lead, and its load, as leadership transfers are planned."""
 
     def __init__(
         self,
@@ -99,6 +105,7 @@ class _Balance:
         }
 
     def take(self, move: Move) -> None:
+        """Updates the group counts and loads for a planned transfer. The group is not moved again in this plan."""
         del self._movable[move.source][move.group]
         self._count[move.source] -= 1
         self._count[move.target] += 1
@@ -144,9 +151,10 @@ class _Balance:
     def _find_chain(self, source: NodeId, searched: set[NodeId]) -> list[Move]:
         """Returns the shortest chain of transfers from `source` to the reachable node that leads the fewest groups.
 
-        That node must lead at least GAP fewer than the source, unless the source may not lead. If there is no chain,
-        the visited nodes are added to `searched`. Later searches can skip them, because their sources lead no more
-        groups than this one.
+        The last node must lead at least GAP fewer groups than `source`, unless `source` should not lead at all.
+
+        If there is no such chain, the visited nodes are added to `searched`. Later searches can skip those nodes,
+        because they start from nodes that lead no more groups than `source`.
         """
         reached_by: dict[NodeId, Move | None] = {source: None}
         queue = deque([source])

@@ -5,8 +5,8 @@ Invariants:
 * `floor` is at most `operations / (HOT_KEYS + 1)`, even after sketches are merged;
 * the sample has the keys with the lowest random numbers (lots), so two samples merge into an unbiased one.
 
-Source: Metwally, Agrawal and El Abbadi 2005 (space-saving). Keys are evicted in batches, which costs O(1) an operation
-without their linked buckets. Agarwal et al. 2012, "Mergeable summaries", shows that merging keeps the bound.
+Source: Metwally, Agrawal and El Abbadi 2005 (space-saving). Evicting keys in batches costs O(1) per operation, without
+that paper's linked lists. Agarwal et al. 2012, "Mergeable summaries", shows that merging keeps the bound.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class LoadSketch:
     """A key enters the sample only if its random number is below this threshold."""
 
     def record_operation(self, key: str, lot: int) -> None:
-        """Counts one operation on a key. `lot` must be uniformly distributed below LOTS."""
+        """Counts one operation on a key. `lot` is used for sampling, and must be a uniform random number below LOTS."""
         self.operations += 1
         counted = self.hot.get(key)
         if counted is not None:

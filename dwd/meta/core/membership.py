@@ -30,10 +30,13 @@ LOSSES_DEFAULT = 2
 """The default number of failures M to tolerate. A group has 2·min(M, 2) + 1 voters."""
 LOSSES_MAX = 2
 THREE_AND_TWO = "3+2"
-"""A value for a shard's `voters_setting`: three of the five voters hold data, and two are witnesses."""
+"""The value of a shard's voters setting that selects five voters: three that store data, and two witnesses."""
 DATA_VOTERS = 3
 LEARNERS_AT_ONCE = 16
-"""How many learners join a large group in one step. Each step sends the full member list to every member."""
+"""How many learners join a large group in one step.
+
+They join in batches because each step sends the full member list to every member.
+"""
 
 
 @frozen
@@ -60,7 +63,10 @@ class Desired:
         return None
 
     def roles(self) -> dict[NodeId, MemberRole]:
-        """Returns all desired roles. This avoids a scan per member in the control group, which includes every node."""
+        """Returns the desired role of every member.
+
+        For a large group this is faster than calling `role_of` for each member. The control group includes every node.
+        """
         return {
             **dict.fromkeys(self.witnesses, MemberRole.WITNESS),
             **dict.fromkeys(self.learners, MemberRole.LEARNER),
@@ -102,7 +108,10 @@ class LeaderView:
 
 
 def voters_wanted(nodes: int, losses: int = LOSSES_DEFAULT) -> int:
-    """Returns the number of voters: 2·min(losses, 2) + 1, or the largest odd number of nodes if that is lower."""
+    """Returns how many voters a group should have in a cluster of `nodes` nodes.
+
+    That is 2·min(losses, 2) + 1, but at most the largest odd number that does not exceed `nodes`.
+    """
     largest_odd = nodes if nodes % 2 else nodes - 1
     return max(1, min(2 * min(losses, LOSSES_MAX) + 1, largest_odd))
 
@@ -141,7 +150,11 @@ def choose_members(
 def _choose_witnesses(
     chosen: Sequence[NodeRow], holding: Collection[NodeId], voting: Collection[NodeId]
 ) -> tuple[NodeId, ...]:
-    """Spreads the data voters over zones, and returns the rest as witnesses. In a tie, members keep their roles."""
+    """Returns which of the chosen voting nodes should be witnesses.
+
+    The nodes that store data are picked first, spread over zones, and the rest are witnesses. In a tie, members keep
+    their roles.
+    """
     left = sorted(chosen, key=lambda row: (row.node not in holding, row.node in voting, row.node))
     zones: list[str] = []
     while left and len(zones) < DATA_VOTERS:
@@ -159,8 +172,9 @@ def find_pinned_members(topology: Topology, group: GroupId) -> Pin | None:
 def compute_target_members(topology: Topology, group: GroupId, present: Configuration) -> Desired:
     """Returns the members that the group should have.
 
-    A running split or merge decides first, then a membership that an operator pinned. Otherwise the voters are spread
-    over failure domains. Raises Corrupt if the pinned membership cannot be read.
+    During a split or merge, the voters are those of that operation. Otherwise, members that an operator pinned are
+    used. Failing that, the voters are spread over failure domains. Raises Corrupt if the pinned membership cannot be
+    read.
     """
     everywhere = group == CONTROL_GROUP
     if resharding := topology.shard_map.resharding_of(group):
@@ -182,7 +196,8 @@ def compute_target_members(topology: Topology, group: GroupId, present: Configur
 def _choose_resharding_members(voters: tuple[NodeId, ...], present: Configuration) -> Desired:
     """Returns the target membership during a split or merge.
 
-    A child can only be created on nodes that hold all its parents. Other learners and witnesses keep their roles.
+    All shards involved get the same `voters`, because a node can only create a child shard if it has a replica of every
+    parent. Other learners and witnesses keep their roles.
     """
     others = [member for member in present.members if member.node not in voters]
     return Desired(
@@ -225,7 +240,11 @@ def list_pending_changes(wanted: Desired, present: Configuration) -> tuple[tuple
 
 
 def _plan_replacement(members: Mapping[NodeId, Member], seen: LeaderView) -> Step | None:
-    """Plans to replace a lost replica. A lost voter counts until it is removed, so the rest must form a quorum."""
+    """Plans to replace a lost replica.
+
+    A lost voter still counts toward the group's size until it is removed. So it is replaced only if the other voters
+    form a quorum.
+    """
     for node in sorted(seen.missing):
         member = members.get(node)
         if member is None or node == seen.leader or node not in seen.admissible:
@@ -244,9 +263,9 @@ def _plan_leader_transfer(wanted: Desired, members: Mapping[NodeId, Member], see
 
 
 def _plan_voter_changes(wanted: Desired, members: Mapping[NodeId, Member], seen: LeaderView) -> Step | None:
-    """Plans to promote the learners that caught up, and to drop the voters that are then surplus.
+    """Plans to promote the learners that have caught up, and to drop the voters that are then no longer needed.
 
-    A promotion that would make the count even waits while another learner is catching up.
+    If a promotion would leave an even number of voters, it is delayed while another learner is catching up.
     """
     coming = [n for n in wanted.voters if _has_role(members, n, MemberRole.LEARNER) and n in seen.caught_up]
     awaited = [n for n in wanted.voters if _has_role(members, n, MemberRole.LEARNER) and n in seen.reachable]
@@ -298,7 +317,7 @@ def _plan_additions(wanted: Desired, members: Mapping[NodeId, Member], seen: Lea
 
 
 def _plan_learner_removal(wanted: Desired, members: Mapping[NodeId, Member]) -> Step | None:
-    """Plans to remove unwanted learners. A future witness is removed too, and rejoins as a witness."""
+    """Plans to remove unwanted learners. A learner that should become a witness is also removed, and rejoins later."""
     roles = wanted.roles()
     unwanted = [
         StepChange(kind=ChangeKind.REMOVE, node=node, replica=member.replica)

@@ -6,7 +6,7 @@ never conflict, since operators change the target and the worker alone takes the
 
     raft.members.GROUP = "voter=ID,ID learner=ID witness=ID"      ids of nodes, 16 hex digits
 
-A member whose log is gone is still replaced under a new id on its node; a node that left the cluster is no longer
+A member whose log is gone is still replaced by a new replica on the same node. A node that left the cluster is not
 included. Every other node is a learner of the control group, pinned or not.
 """
 
@@ -66,7 +66,7 @@ def decode_pin(group: GroupId, text: str) -> Pin | None:
 
 
 def pin_current_members(group: GroupId, present: Configuration) -> Pin:
-    """Returns a pin of the current members, as the starting point for an operator's first change."""
+    """Returns the group's current members as a `Pin`. An operator's first membership change starts from this value."""
     staying = (member for member in present.members if member.replica not in present.leaving)
     return Pin(group=group, roles={member.node: member.role for member in staying})
 
@@ -75,9 +75,10 @@ def pin_current_members(group: GroupId, present: Configuration) -> Pin:
 
 
 def add(pin: Pin, node: NodeId, role: MemberRole, *, name: str) -> Pin:
-    """Returns the pin with the node added.
+    """Returns a copy of the pinned membership with the node added.
 
-    Raises AlreadyExists for a member, unless it is a learner of the control group that gets another role.
+    Raises AlreadyExists if the node is already a member. As an exception, a learner of the control group may be added
+    in another role.
     """
     present = pin.roles.get(node)
     is_control_learner = pin.group == CONTROL_GROUP and present is MemberRole.LEARNER

@@ -1,7 +1,10 @@
-"""Several encoded commands that are routed, forwarded and proposed as one: `[0][envelopes, as dwd.base.byte_lists]`.
+"""Encodes a batch of commands, which is routed, forwarded and proposed as one message.
 
-No envelope starts with a zero byte, which is not a protobuf tag. The leader gives each command a log entry of its own,
-because rows and feeds are keyed by log index. So no log or database ever holds a batch.
+The format is `[0][envelopes, as dwd.base.byte_lists]`, where each envelope is one encoded command. The zero byte
+identifies a batch: zero is not a valid protobuf tag, so no single command starts with it.
+
+The leader gives each command a log entry of its own, because rows and feeds are keyed by log index. So no log or
+database ever holds a batch.
 
 Invariant: whoever encodes a batch has checked its commands (`dwd.meta.admission`). No daemon decodes them on the way.
 """
@@ -14,7 +17,7 @@ from dwd.base.byte_lists import pack_list, unpack_list
 from dwd.base.errors import Corrupt, InvalidArgument
 
 VERSION = 20
-"""From this version of the control group on, every node accepts batches."""
+"""The first version of the control group in which every node accepts batches."""
 COMMANDS_MAX = 256
 
 _TAG = b"\0"

@@ -1,4 +1,4 @@
-"""The base of all queries: a query names the type of its answer."""
+"""Base classes for queries. A query's type parameter is the type of its answer."""
 
 from __future__ import annotations
 
@@ -22,7 +22,9 @@ class ShardQuery(Query[AnswerT_co]):
 
 @frozen
 class StaleQuery(Query[AnswerT_co]):
-    """A query that any replica answers locally, without waking the group, once it has applied `index_min`.
+    """A query that may return stale data.
+
+    Any replica answers it locally once it has applied the log up to `index_min`. This does not wake an idle Raft group.
 
     An `index_min` of None asks for the newest state.
     """

@@ -8,7 +8,10 @@ from dwd.base.ids import JobId, LogIndex, Stamp
 
 @frozen
 class Receipt:
-    """Confirms that a command took effect at `index` and `stamp`. Each command defines the other fields."""
+    """Confirms that a command took effect at log index `index` and time `stamp`.
+
+    The meaning of the other fields depends on the command.
+    """
 
     index: LogIndex
     stamp: Stamp

@@ -1,14 +1,15 @@
 """Client sessions, which make a command take effect once even if it is sent twice.
 
 A session stores the outcomes of its commands from sequence number `lowest` on. The client has received all earlier
-ones. Sessions live in memory and in one database row each, which is written once per batch. Results are encoded as
+outcomes. Sessions live in memory and in one database row each, which is written once per batch. Results are encoded as
 `[count u32]`, then `[sequence u64][length u32][outcome]...` in sequence order.
 
 A delayed registration must not recreate an evicted session, because its commands could then run again. So a
-registration carries a log index that the client knew when it chose the ID. `register` rejects it if that precedes the
-last eviction. The thesis uses the registration's index as the ID, but random IDs stay distinct when two groups merge.
+registration carries a log index that the client knew when it chose the session ID. The registration is rejected if any
+session was evicted after that index.
 
-Source: Ongaro's thesis, section 6.3.
+Source: Ongaro's thesis, section 6.3. The thesis uses the registration's log index as the session ID. This module uses
+random IDs, because they stay distinct when two groups merge.
 
 Invariants: the rows depend only on the log entries, never on how they were batched. An evicted session never returns.
 """
@@ -24,7 +25,7 @@ from dwd.meta.core.tx import Row, Tx
 
 SESSIONS_MAX = 4_096
 SESSION_IDLE_ENTRIES = 10_000_000
-"""A session that was idle for this many log entries is evicted when another registers."""
+"""The number of log entries after which an idle session expires. It is evicted when another session registers."""
 WINDOW_MAX = 4_096
 """The most unacknowledged commands in a session. The proposer's own limit is lower."""
 
@@ -64,10 +65,13 @@ class Sessions:
         self._last_eviction = self._last_eviction_written = 0 if eviction_row is None else eviction_row.used
 
     def register(self, session: int, index: LogIndex, *, known: int = 0) -> None:
-        """Registers a session, idempotently. Evicts idle sessions and, at the limit, the least recently used.
+        """Registers a session. Registering it again is harmless.
 
-        `known` is an index that had been applied when the ID was chosen. Raises Conflict meta.session_stale if any
-        session, possibly this one, was evicted since. The error's `index` can serve as `known` for a new ID.
+        This also evicts idle sessions and, if the table is full, the least recently used session.
+
+        `known` is a log index that had been applied when the client chose the session ID. Raises Conflict
+        meta.session_stale if the ID is not registered and any session, possibly this one, was evicted since. The client
+        can then retry with a new ID, and pass the error's `index` as `known`.
         """
         if session not in self._sessions and known < self._last_eviction:
             raise Conflict(
@@ -139,7 +143,7 @@ class Sessions:
 
 
 def merge_sessions(tx: Tx, rows: Iterable[Row]) -> None:
-    """Merges in another shard's sessions. A session that both shards inherited keeps the outcomes of both."""
+    """Merges another shard's sessions into this shard's. A session that exists in both keeps the outcomes of both."""
     for session, used, lowest, results in rows:
         own = tx.row("SELECT used, lowest, results FROM sessions WHERE session = ?", (session,)) or (0, 0, _encode({}))
         both = _encode(_decode(own[2]) | _decode(results))

@@ -106,7 +106,10 @@ def _validate_command(
 
 
 def _find_batch(tx: Tx, walk: Walk, cursor: str, limit: int) -> _Batch:
-    """Finds the next batch. It reads only the first and last keys, as SQLite skips rows faster than it returns them."""
+    """Finds the next batch of rows after the cursor.
+
+    Only the first and last keys are read, because SQLite skips rows faster than it returns them.
+    """
     after, columns, marks = _decode_cursor(cursor), _join_key_columns(walk), placeholders(len(walk.key))
     behind = f"({columns}) > ({marks})" if after else "TRUE"
     rest = f"FROM {quote_identifier(walk.table)} WHERE {behind}"
@@ -154,6 +157,9 @@ def _decode_cursor(cursor: str) -> Row:
 
 
 def _format_key(key: Row) -> str:
-    """Formats a key as ASCII. Sessions store errors, so the text must not depend on Python's Unicode tables."""
+    """Formats a primary key as ASCII, for an error message.
+
+    Errors are stored in the replicated session table, so their text must not depend on Python's Unicode tables.
+    """
     parts = [ascii(part).removeprefix("b") for part in key]
     return f"({', '.join(parts)[:KEY_CHARACTERS_SHOWN]})"

@@ -9,7 +9,7 @@ from dwd.base.ids import LogIndex
 from dwd.meta.core.query import Query
 
 VERSION = 18
-"""From this version on, groups keep a migration history, and only migrations change their schema."""
+"""The first version in which groups keep a migration history. From then on, only migrations change their schema."""
 BY_FOUNDING = "dwd init"
 """The requester recorded for migrations that were applied when the cluster was created."""
 BATCH_ROWS_MAX = 10_000
@@ -37,7 +37,7 @@ class SetVersion:
 
     version: int
     by: str = ""
-    """Who requested it. The migration history records this."""
+    """Who requested the upgrade. It is recorded in the migration history."""
     checksum: str = ""
     """The proposer's checksum of this version's migrations (`Versions.checksum`). An empty value skips the check."""
 
@@ -54,11 +54,12 @@ class LowerVersion:
 
 @frozen
 class MigrateRows:
-    """Runs one batch of a backfill, which restarts if the direction has changed.
+    """Runs one batch of a migration's backfill. If `backward` differs from the last batch, the backfill starts over.
 
-    The receipt has the `count` of rows processed, and says whether `more` remain.
+    Receipt.count is the number of rows processed, and Receipt.more says whether any remain.
 
-    Refused: Conflict UNFINISHED, FAILED, UNVERIFIED; NotFound; InvalidArgument; Busy while a shard trims.
+    Fails with Conflict (UNFINISHED, FAILED or UNVERIFIED), NotFound or InvalidArgument. Fails with Busy while a shard
+    is still removing its sibling's rows after a split.
     """
 
     number: int
@@ -85,7 +86,7 @@ class LedgerRow:
     rows: int = 0
     """The number of rows backfilled in the current direction."""
     cursor: str = ""
-    """The key of the last row that the present stage has passed."""
+    """The key of the last row that was processed in the current stage."""
 
     def is_done(self, *, backward: bool) -> bool:
         return self.stage is MigrationStage.DONE and self.backward == backward

@@ -1,8 +1,10 @@
 """Declares schema migrations. They are pure SQL, so that their checksums cover everything they do.
 
-The entry that raises a group's version runs `forward` of that version's migrations. Their backfills (walks) follow in
-order. A rollback runs the reverse backfills first. The entry that lowers the version then runs every `backward`, the
-last one first.
+The log entry that raises a group's version runs the `forward` statements of that version's migrations. Their backfills
+(`Walk`) then run in order.
+
+A rollback runs the reverse backfills first. The log entry that lowers the version then runs the `backward` statements,
+starting with the last migration.
 
 Hazard: a statement may depend only on the group's rows. It must not use the time or random numbers.
 """
@@ -35,7 +37,10 @@ class Walk:
     key: tuple[LiteralString, ...]
     """The columns of the primary key."""
     change: LiteralString
-    """The statement that migrates rows. It contains ROWS once, which selects the batch's pending rows."""
+    """The SQL statement that migrates rows.
+
+    It must contain the placeholder ROWS once. That is replaced by a condition that selects the batch's pending rows.
+    """
     done: LiteralString
     """An SQL condition that is true for a row that needs no change."""
 
@@ -52,7 +57,7 @@ class Migration:
     holds: LiteralString = "TRUE"
     """An SQL postcondition that verifies `forward`."""
     rewrites: tuple[LiteralString, ...] = ()
-    """The tables whose rows or columns `forward` changes. The group does nothing else for as long as that takes."""
+    """The tables whose rows or columns the `forward` statements change. The group is blocked while they run."""
     walk: Walk | None = None
     walk_back: Walk | None = None
     """The reverse backfill, which restores the values that `walk` overwrote.

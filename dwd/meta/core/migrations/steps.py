@@ -111,8 +111,9 @@ def _roll_back_on_failure(tx: Tx, migration: Migration) -> Iterator[None]:
 
 
 class Stepper:
-    """Chooses the commands that upgrade or downgrade a group to version `target`. Both real upgrades and dry runs on a
-    database copy use it.
+    """Chooses the commands that upgrade or downgrade a group to version `target`.
+
+    It is used both for real upgrades and for dry runs on a copy of the database.
 
     Its only state is the size of the next batch.
     """
@@ -122,7 +123,10 @@ class Stepper:
         self._limit = self._batch_rows = batch_rows
 
     def next(self, ledger: Ledger) -> SetVersion | MigrationCommand | None:
-        """Returns the next command, or None at the target. Raises VersionRefused if a checksum has changed."""
+        """Returns the next command to send, or None if the group has reached the target version.
+
+        Raises VersionRefused if a migration's checksum has changed.
+        """
         require_unchanged(self._known.migrations, ledger.rows, "the migration history of a group")
         backward = ledger.version > self._target
         if waiting := list_pending_backfills(self._known.migrations_of(ledger.version), ledger.rows, backward=backward):
@@ -141,7 +145,10 @@ class Stepper:
         self._limit = min(self._batch_rows, 2 * self._limit)
 
     def shrink_failed_batch(self, command: SetVersion | MigrationCommand, error: DwError) -> bool:
-        """Halves a failed batch and returns whether to retry, so that the final error names the exact row."""
+        """Halves the batch size after a backfill batch failed, and returns whether to retry.
+
+        Repeated halving narrows the failure down, so that the final error names the exact row.
+        """
         if error.code != FAILED or not isinstance(command, MigrateRows) or command.limit == 1:
             return False
         self._limit = command.limit // 2
