@@ -2,8 +2,8 @@
 
     restores   bucket, key, version | until      (below 0: dwd.meta.core.shard.deferred_moves)
 
-From that version on, each new block with a storage class is marked for transition (dwd.meta.core.shard.blocks).
-The class may use a remote tier, and uploads never write there directly.
+From version 11 on, each new block with a storage class is marked to be moved there (dwd.meta.core.shard.blocks).
+The move is needed because the class may use a remote tier, to which uploads never write directly.
 """
 
 from __future__ import annotations

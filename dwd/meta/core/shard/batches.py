@@ -12,9 +12,9 @@ V = TypeVar("V")
 
 
 def split_into_batches(versions: Iterable[V], size_of: Callable[[V], int]) -> Iterator[list[V]]:
-    """Splits versions into batches, each with few enough blocks for one command to release.
+    """Splits the versions to delete into batches, so that no command has to release too many blocks.
 
-    The cost counted for a large object is capped, because later commands free its long block list.
+    A large object counts only as a limited number of blocks, because later commands release its long block list.
     """
     batch: list[V] = []
     weight = 0

@@ -4,12 +4,12 @@ A row is added with its object, shared by copies, and queued for garbage collect
 
 Invariants:
 * a block id is in `blocks` or in `gc` or in neither, never in both, and never comes back;
-* a block older than half the orphan grace cannot be referenced for the first time: the orphan collector may already
-  have taken its fragments. Blocks leased by a list are rows already;
-* only objects and lists of one bucket reference a block: the bucket that its fragments record;
+* a new block must be younger than half the orphan grace period, because otherwise the orphan collector may already
+  have deleted its fragments. Blocks that a block list holds already have rows, so they are not new;
+* all objects and block lists that reference a block belong to the bucket that is recorded in its fragments;
 * a re-encoded block has a new id, so fragments of two profiles never share one. Objects and lists are not rewritten:
   they keep the original id (the block's "name"), and `renamed` says which block that is now;
-* a name may also be that of a member of a bundle (`bundles.members`), which counts its own references.
+* a name may instead identify a small object inside a shared block (`bundles.members`), with its own reference count.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ FRAGMENTS_MAX = 256
 PLACE_COLUMNS = "block, profile, length, crc32c, layout_epoch, handoffs, missing"
 COLUMNS = f"{PLACE_COLUMNS}, plain, packing"
 OWNED_COLUMNS = f"{COLUMNS}, refs, bucket, key, wanted, name"
-"""COLUMNS, followed by the reference count, owner, wanted profile and original ID of a live block."""
+"""The columns of a live block's row: COLUMNS, then its reference count, owner, target profile and original ID."""
 REFS, BUCKET, KEY, WANTED, NAME = 9, 10, 11, 12, 13
 _HANDOFF = struct.Struct(">HQ")
 _STAMP = struct.Struct(">Q")
@@ -109,7 +109,7 @@ def check_new(shard: Shard, blocks: Sequence[StoredBlock], at: At) -> None:
 
 
 def _reject_retiring_layout(shard: Shard, epoch: LayoutEpoch) -> None:
-    """Rejects a new reference to a retiring layout, because the block could later not be located."""
+    """Raises Conflict if the layout is being retired. A block placed with that layout could not be located later."""
     fence = shard.layout_fence()
     if epoch < fence:
         raise Conflict("meta.layout_fenced", f"layout {epoch} is retiring; store it anew", fence=fence)  # stored text
@@ -144,8 +144,8 @@ def add(shard: Shard, blocks: Sequence[StoredBlock], bucket: str, key: bytes, st
 def add_for_member(shard: Shard, stored: StoredBlock, left: members.MemberRow) -> None:
     """Inserts a block for a small object that leaves its bundle (a shared block). Call `check_new` first.
 
-    The new block takes over the ID by which objects reference the member `left`, its reference count and its storage
-    class.
+    `left` is the object's entry in the bundle. The new block takes over that entry's reference count and storage class.
+    Objects keep referencing the data by the entry's ID.
     """
     name, stored = left.member.block, replace(stored, plain=left.member.plain, packing=left.member.packing)
     shard.tx.run(_INSERT, _encode_row(stored, left.refs, left.bucket, left.key, name))
@@ -155,7 +155,7 @@ def add_for_member(shard: Shard, stored: StoredBlock, left: members.MemberRow) -
 
 
 def read_original_id(shard: Shard, block: BlockId) -> BlockId:
-    """Returns the block's original ID, by which extents reference it."""
+    """Returns the ID that the block had before any re-encoding. Objects still reference the block by that ID."""
     return BlockId(_require_block(shard, block)[NAME] or block)
 
 
@@ -340,6 +340,7 @@ def _check_fragment_age(made: Stamp, at: At) -> None:
 
 
 def fence_layouts(shard: Shard, command: FenceLayouts, at: At) -> Receipt:
+    """Makes the shard reject new references to layouts older than `command.below`."""
     shard.fence_layouts(command.below)
     return Receipt(index=at.index, stamp=at.stamp)
 

@@ -13,6 +13,7 @@ from dwd.meta.core.tx import At
 
 
 def seal_bucket(shard: Shard, command: SealBucket, at: At) -> Receipt:
+    """Closes the bucket to writes in this shard, and reports in the receipt what the bucket still contains."""
     epoch, _ = shard.read_bucket_state(command.bucket)
     if command.bucket_epoch < epoch:
         raise Conflict("meta.bucket_stale", f"bucket {command.bucket} changed meanwhile", epoch=epoch)
@@ -30,6 +31,7 @@ def seal_bucket(shard: Shard, command: SealBucket, at: At) -> Receipt:
 
 
 def unseal_bucket(shard: Shard, command: UnsealBucket, at: At) -> Receipt:
+    """Reopens the bucket to writes in this shard."""
     epoch, _ = shard.read_bucket_state(command.bucket)
     if command.bucket_epoch < epoch:
         raise Conflict("meta.bucket_stale", f"bucket {command.bucket} changed meanwhile", epoch=epoch)

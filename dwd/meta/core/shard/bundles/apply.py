@@ -53,7 +53,10 @@ def add_to_bundle(shard: Shard, command: PutObject, member: BundleMember, at: At
 
 
 def move_members(shard: Shard, command: MoveMembers, at: At) -> Receipt:
-    """Applies MoveMembers, using the members' current references and classes rather than those the proposer saw."""
+    """Moves small objects from their bundles to a new block.
+
+    It uses their current reference counts and storage classes, which may have changed since the command was proposed.
+    """
     stored = command.stored
     shard.check_key_writable(command.bucket, command.key.encode(), command.bucket_epoch)
     _check_new(shard, stored, at)
@@ -93,7 +96,10 @@ def _find_remaining_members(shard: Shard, command: MoveMembers) -> list[tuple[me
 
 
 def _check_claims(shard: Shard, command: MoveMembers, moving: list[members.MemberRow]) -> None:
-    """Rejects a move that changes the owner key by which other shards find a member. Raises Busy or Conflict."""
+    """Checks that other shards can still find the members after the move. Raises Busy or Conflict.
+
+    A shard that references a member finds it by the key that owns the bundle, so that key must not change.
+    """
     bounds.require_trimmed(shard.tx)
     for row in moving:
         bundle = (

@@ -10,9 +10,11 @@ from dwd.meta.core.shard.rows import OwnedBlock
 
 MEMBERS_MAX = 64
 ERASURE_VERSION = 19
-"""From this version on a shard knows `MoveMembers.source`, `NextDueBundle.bucket` and `FindNames`."""
+"""The first shard version that supports `MoveMembers.source`, `NextDueBundle.bucket` and `FindNames`."""
 BUNDLE_CLOSED = "meta.bundle_closed"
-"""The error code for a put whose bundle was released, or whose shard has no bundles yet.
+"""The error code for a put that cannot join its bundle.
+
+For example, the bundle was already released, or the shard does not support bundles yet.
 
 The object then needs a block of its own.
 """
@@ -20,9 +22,11 @@ The object then needs a block of its own.
 
 @frozen
 class MoveMembers:
-    """Moves bundle members to the new block `stored`, whose fragments record `key` as their owner.
+    """Moves small objects (`members`) out of their bundles into the new block `stored`.
 
-    Members that were deleted meanwhile are skipped. A member that fills the block becomes an ordinary block.
+    The new block's fragments record `key` as their owner. Members that were deleted meanwhile are skipped. If a single
+    member fills the block, the block becomes an ordinary block instead of a bundle.
+
     Receipt.count is the number moved. Fails with NotFound meta.no_such_block if all were deleted, or with Conflict as
     for any new block.
     """
@@ -42,7 +46,7 @@ class MoveMembers:
 
 @frozen
 class OwnedMember:
-    """A bundle member, the key that stored it, and the storage class that it is moving to, if any."""
+    """A small object in a bundle, with its object key and the storage class that it is moving to, if any."""
 
     member: BundleMember
     key: str

@@ -1,8 +1,8 @@
-"""Stores the members of bundles, and counts the live bytes of each bundle.
+"""Stores the members of bundles (small objects that share a block), and counts the live bytes of each bundle.
 
 Invariants:
-* extents name a member as they name a block, and its name and bytes never change: moving it rewrites no object;
-* `live` of a bundle is the sum of its members' lengths. While that is above 0 it holds the one reference to its block;
+* objects reference a member by ID, like a block. Its ID and bytes never change, so moving it rewrites no object;
+* a bundle's `live` is the sum of its members' lengths. A non-empty bundle holds the only reference to its block;
 * a bundle that was released keeps a tombstone until it is too old to reference, so that no late put brings it back;
 * a bucket's usage counts members and not their bundles: deleted members use no quota.
 """
@@ -20,7 +20,7 @@ from dwd.meta.core.tx import At, Reader, Row, Tx
 
 FORGOTTEN_AT_ONCE = 4
 _MARK = b"\xff"
-"""The prefix of member names. A block ID begins with a timestamp, which is never this large."""
+"""The first byte of every member ID. A block ID never starts with it, because its timestamp is never this large."""
 
 
 class MemberRow(NamedTuple):
@@ -52,7 +52,7 @@ def find(reader: Reader, name: BlockId) -> MemberRow | None:
 
 
 def list_members(reader: Reader, bundle: BlockId) -> list[MemberRow]:
-    """Returns the members in the order of their bytes."""
+    """Returns the bundle's members, sorted by their offset in the block."""
     return [
         _decode_member(row) for row in reader.rows("SELECT * FROM members WHERE bundle = ? ORDER BY start", (bundle,))
     ]

@@ -1,7 +1,9 @@
 """The commands and queries for the changelog ("history" on the wire), and for the holds that retain it.
 
-Stamps increase with every entry of a shard's log. So the stamp of any receipt is a watermark: no later command of that
-shard gets a stamp at or below it.
+A hold keeps changes for a backup, like a replication slot.
+
+Timestamps (stamps) increase with every entry of a shard's log. So the stamp in any command's receipt can serve as a
+watermark: all later commands of that shard get higher stamps.
 """
 
 from __future__ import annotations
@@ -15,15 +17,18 @@ from dwd.meta.core.shard.replication.rows import Content
 from dwd.meta.core.shard.rows import PlacedBlock
 
 HISTORY_LOST = "meta.history_lost"
-"""The error code for changes that are not retained: their hold is missing, has overflowed or was trimmed."""
+"""The error code for a request for changes that the changelog no longer has.
+
+The hold that should retain them does not exist, has exceeded its size limit, or was trimmed.
+"""
 
 
 @frozen
 class SetHold:
-    """Starts retaining the changes under a bucket and prefix, like a replication slot. An empty bucket means all.
+    """Creates a hold, which retains the changes under a bucket and prefix like a replication slot.
 
-    An existing hold only gets the new size limit. Fails with Conflict HISTORY_LOST if that hold is broken or has
-    another scope, or with InvalidArgument.
+    An empty `bucket` means all buckets. If the hold exists, only its size limit is updated. Fails with Conflict
+    HISTORY_LOST if the existing hold has lost changes, or covers another bucket or prefix. Fails with InvalidArgument.
     """
 
     hold: str
@@ -55,7 +60,9 @@ HistoryCommand = SetHold | TrimHistory | ReleaseHold
 
 @frozen
 class VersionImage:
-    """A version with its inline bytes, its blocks, or the `manifest` whose blocks GetBlocks returns.
+    """A snapshot of one object version, for backups.
+
+    Its data is in `inline`, in `blocks`, or in the block list `manifest`, which GetBlocks reads.
 
     In a changelog, `stamp` is that of the command that made the change, and `content` is None for a deletion.
     """
@@ -77,7 +84,10 @@ class ImagesAnswer:
     images: tuple[VersionImage, ...]
     more: bool
     last_number: int = 0
-    """The position of the page's last change among the changes made by the same command."""
+    """The `after_number` with which to request the next page.
+
+    It is the position of this page's last change among the changes that the same command made.
+    """
 
 
 @frozen

@@ -1,11 +1,13 @@
-"""Writes the changelog for backups. Each row is an image: a copy of the metadata of a version that a command changed.
+"""Writes the changelog for backups.
 
-An image only points to its version's data. When the version is deleted, the changelog inherits the reference in a
-separate row, which is trimmed after all images that use it. So a put costs one small row, and copies no data.
+When a command changes an object version, a copy of the version's metadata (an "image") is added as a row.
+
+An image only points to its version's data. When the version is deleted, a separate changelog row takes over
+that data. The row is trimmed after all images that use the data. So a put costs one small row, and copies no data.
 
 Invariants:
 * all code that changes a row of `objects`, `versions` or `displaced` calls `mark_changed`;
-* a hold breaks at the end of the command that exceeds its limit, regardless of batching; this never fails a write.
+* a hold stops recording after the command that exceeds its size limit, regardless of batching; no write fails for it.
 """
 
 from __future__ import annotations
@@ -18,7 +20,7 @@ from dwd.meta.core.shard.changelog import schema
 from dwd.meta.core.tx import At, Row, Tx
 
 ROW_BYTES = 256
-"""The size charged for a row, besides its key and headers."""
+"""The bytes that each changelog row counts against a hold's size limit, in addition to its key and headers."""
 _KEY = "bucket = ?1 AND key = ?2"
 _NULL = (
     f"SELECT {schema.OF_VERSIONS} FROM versions INDEXED BY versions_null WHERE {_KEY} AND is_null = 1 UNION ALL"
@@ -43,7 +45,10 @@ class _Hold:
 
 
 class ChangelogWriter:
-    """Tracks the unbroken holds of one shard. Their sizes are written once per batch."""
+    """Writes a shard's changelog rows for each active hold (a backup's request to retain changes).
+
+    The number of bytes that each hold retains is written once per batch.
+    """
 
     def __init__(self, tx: Tx) -> None:
         self._tx = tx
@@ -84,7 +89,7 @@ class ChangelogWriter:
                 self.flush_and_invalidate()
 
     def flush(self) -> None:
-        """Writes the sizes of the holds."""
+        """Writes to the database how many bytes each hold now retains."""
         for hold in self._holds or ():
             if hold.added_bytes:
                 statement = "UPDATE holds SET bytes_held = bytes_held + ? WHERE hold = ?"

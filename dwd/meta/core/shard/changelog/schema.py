@@ -6,7 +6,7 @@ from dwd.meta.core.tx import Reader, Tx, has_table, has_version
 
 VERSION = 13
 INHERITED_VERSION = 19
-"""From this version on, the children of a split or a merge inherit the holds and the changelog of their parents."""
+"""The first version in which the shards made by a split or merge inherit their parents' changelog and holds."""
 _CONTENT = "size, etag, headers, checksum, part_count, sealing, inline_id, blocks, manifest"
 IMAGE = f"versioned, modified, marker, lock_mode, lock_until, held, {_CONTENT}"
 """The columns of `history` that describe a version. The OF_ constants select these values from other tables."""

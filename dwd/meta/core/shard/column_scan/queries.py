@@ -1,4 +1,7 @@
-"""The query for a page of columns, and its answer. Daemons of earlier releases refuse it as unknown."""
+"""The query that reads a page of object attributes as columns, and its answer.
+
+Daemons of earlier releases refuse the query as unknown.
+"""
 
 from __future__ import annotations
 
@@ -29,14 +32,17 @@ class ObjectFact(IntEnum):
     TAGS = 12
     CHECKSUM = 13
     SEALING = 14
-    """The first two bytes of the row's key envelope, in hex and in brackets."""
+    """The first two bytes of the object's encryption key envelope, formatted as hex in brackets."""
     HEADERS = 15
     """The headers in their stored form."""
 
 
 @frozen
 class ObjectColumns:
-    """A page with one column per requested attribute. With `more`, the next page starts at `first` and `below`."""
+    """A page of scan results, with one column per requested attribute.
+
+    If `more` is true, pass `first` and `below` to the next ScanObjects query to continue.
+    """
 
     rows: int
     columns: tuple[bytes, ...]
@@ -54,9 +60,12 @@ class ScanObjects(ShardQuery[ObjectColumns]):
     end: bytes
     facts: tuple[ObjectFact, ...]
     versions: bool = False
-    """Asks for all versions and delete markers instead, by key and newest first."""
+    """Whether to return all versions and delete markers, sorted by key and then newest first."""
     below: int = 0
     """If nonzero, the scan returns only those versions of the key `first` that are older than this stamp."""
     secret: bytes = b""
-    """Objects whose key envelope begins with these two bytes reveal no content type, metadata or checksum."""
+    """A two-byte prefix that marks objects with confidential metadata.
+
+    If an object's encryption key envelope begins with it, the scan hides its content type, metadata and checksum.
+    """
     limit: int = ROWS_MAX
