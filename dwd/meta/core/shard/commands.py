@@ -33,7 +33,7 @@ SALT_BYTES_MAX = 32
 PART_BYTES_MIN = 5 * 1024 * 1024
 """The minimum size of every part but the last."""
 UNSEEN = LogIndex(0)
-"""Marks a command from an earlier release, which does not say which state of the row it read."""
+"""The log index in a command from an earlier release, which did not record which state of the row it had read."""
 IMPORT_VERSION = 19
 DELETE_SEEN_VERSION = 9
 """The first shard version that supports DeleteSeen."""
@@ -52,11 +52,10 @@ class Precondition:
 
 @frozen
 class Imported:
-    """Marks a write as an imported version, which keeps its original timestamp instead of becoming the latest. Needs
-    control group version IMPORT_VERSION.
+    """Marks a write as an imported version, which keeps its original timestamp instead of becoming the latest.
 
-    Refused: InvalidArgument; Conflict objects.precondition_failed; PermissionDenied objects.locked; Unavailable
-    meta.clock_behind.
+    It needs control group version IMPORT_VERSION. The write can fail with InvalidArgument, Conflict
+    objects.precondition_failed, PermissionDenied objects.locked or Unavailable meta.clock_behind.
     """
 
     stamp: Stamp
@@ -84,14 +83,17 @@ class PutObject:
     etag: str
     headers: bytes = b""
     checksum: str = ""
-    """`headers` and `checksum` are opaque here. The headers take at most HEADERS_BYTES_MAX."""
+    """The object's checksum. The shard interprets neither this nor `headers`, which is limited to HEADERS_BYTES_MAX."""
     inline: bytes | None = field(default=None, repr=False)
     blocks: tuple[StoredBlock, ...] = ()
     staged: int = 0
     precondition: Precondition = Precondition()
     part_count: int = 0
     sealing: bytes = field(default=b"", repr=False)
-    """The key envelope, with the wrapped key. It is opaque here, and has at most SEALING_BYTES_MAX."""
+    """The envelope that holds the object's wrapped encryption key.
+
+    The shard does not interpret it. Its size is at most SEALING_BYTES_MAX.
+    """
     versioning: Versioning = Versioning.OFF
     lock: Lock = UNLOCKED
     storage_class: str = ""
@@ -111,7 +113,9 @@ class PutObject:
 
 @frozen
 class StageBlocks:
-    """Appends up to BLOCKS_PER_ROW_MAX blocks to a list that a later PutObject or PutPart of the key takes over.
+    """Records some blocks of a large upload in a temporary list, up to BLOCKS_PER_ROW_MAX at a time.
+
+    A later PutObject or PutPart for the same key takes over the list.
 
     `position` is the number of blocks already staged, which enforces the order. An abandoned list is garbage collected.
     Receipt.count is the new total. Fails with Conflict, or with NotFound if the list has expired.
@@ -124,12 +128,15 @@ class StageBlocks:
     position: int
     blocks: tuple[StoredBlock, ...]
     storage_class: str = ""
-    """As in PutObject."""
+    """The storage class of `blocks`. Empty means the standard class."""
 
 
 @frozen
 class DropStaged:
-    """Discards a staged list at once, as when the client has gone. Receipt.existed says whether it was found."""
+    """Discards a list of staged blocks at once, for example after the client has disconnected.
+
+    Receipt.existed says whether the list was found.
+    """
 
     bucket: str
     key: str
@@ -185,16 +192,19 @@ class CopyInsideShard:
     sealing: bytes = field(default=b"", repr=False)
     """The source's key envelope, rewrapped for this key."""
     source_sealing: bytes = field(default=b"", repr=False)
-    """The source's key envelope as the proposer read it. If it has changed since, the blocks have another key."""
+    """The source's encryption key envelope, as the proposer read it.
+
+    If it has changed since, the copy fails, because the source's blocks are now encrypted with another key.
+    """
     source_version: int = CURRENT
     versioning: Versioning = Versioning.OFF
     lock: Lock = UNLOCKED
     room: Room | None = None
-    """As in PutObject."""
+    """The quota to enforce, or None, as in PutObject."""
     source_seen: LogIndex = UNSEEN
-    """The source's ObjectRow.changed as the proposer read it.
+    """The log index of the source's last change (ObjectRow.changed), as the proposer read it.
 
-    From shard version 11 on it is compared, to detect a concurrent change of storage class.
+    From version 11 on, the shard compares it with the current value, to detect a concurrent change of storage class.
     """
     era: int = 0
 
@@ -237,7 +247,7 @@ class PutPart:
     salt: bytes = b""
     """The salt for deriving the part's key from the upload's key. It is opaque, and at most SALT_BYTES_MAX long."""
     storage_class: str = ""
-    """As in PutObject."""
+    """The storage class of `blocks`. Empty means the standard class."""
 
 
 @frozen
@@ -269,7 +279,7 @@ class CompleteUpload:
     versioning: Versioning = Versioning.OFF
     lock: Lock = UNLOCKED
     room: Room | None = None
-    """As in PutObject."""
+    """The quota to enforce, or None, as in PutObject."""
     era: int = 0
     imported: Imported | None = None
 
@@ -318,7 +328,9 @@ class TrimTombstones:
 
 @frozen
 class AdvanceBlocks:
-    """Moves block rows to `layout_epoch`, a layout that places their fragments where they already are.
+    """Updates block rows to refer to the layout `layout_epoch`.
+
+    No data moves, because that layout assigns the fragments to the devices where they already are.
 
     It skips rows that have changed or await repair. Receipt.count is the number moved. Fails with Conflict
     meta.layout_fenced.
@@ -356,10 +368,11 @@ class AckGc:
 
 @frozen
 class SealBucket:
-    """Blocks writes with `bucket_epoch` or an older one, so that the bucket can be deleted.
+    """Rejects writes that carry `bucket_epoch` or an older epoch, so that the bucket can be deleted.
 
-    The receipt reports the obstacles: `count` objects and `size` uploads. `more` means that some deletions have not
-    reached another region, and `existed` that conflicts are unresolved.
+    The receipt reports what still prevents the deletion. `count` is the number of objects, and `size` the number of
+    uploads. `more` means that some deletions have not reached another region. `existed` means that there are unresolved
+    conflicts.
     """
 
     bucket: str
@@ -368,9 +381,9 @@ class SealBucket:
 
 @frozen
 class UnsealBucket:
-    """Accepts writes with `bucket_epoch` or a newer one.
+    """Makes the shard accept the bucket's writes that carry `bucket_epoch` or a newer epoch.
 
-    It follows a canceled deletion, and any other change of the bucket that writers must know of.
+    It is sent after a canceled bucket deletion, and after any other change of the bucket that writers must know of.
     """
 
     bucket: str
@@ -410,7 +423,7 @@ class DeleteVersion:
     key: str
     bucket_epoch: int
     version: int
-    """A stamp or NULL_VERSION."""
+    """The version ID: a timestamp or NULL_VERSION."""
     bypass: bool = False
     expected_stamp: int = 0
     """If nonzero, the stamp that the version must have. A mismatch fails with Conflict meta.object_changed.
@@ -431,7 +444,7 @@ class LockVersion:
     key: str
     bucket_epoch: int
     version: int
-    """A stamp, NULL_VERSION or LATEST."""
+    """The version ID: a timestamp, NULL_VERSION or LATEST."""
     retention: Lock | None = None
     """The new retention. Its `hold` field is ignored."""
     hold: bool | None = None
@@ -454,10 +467,10 @@ class DescribeObject:
     key: str
     bucket_epoch: int
     version: int
-    """As in HeadObject."""
+    """The version to change, selected as in HeadObject."""
     headers: bytes
     seen: LogIndex
-    """ObjectRow.changed, of the row that the headers were made from."""
+    """The log index of the object's last change (ObjectRow.changed) when it was read to build the new headers."""
 
 
 VersionCommand = DeleteVersion | LockVersion | DescribeObject
@@ -474,7 +487,7 @@ BATCH_MAX = 250
 class NamedVersion:
     key: str
     version: int
-    """A stamp, NULL_VERSION or CURRENT."""
+    """The version ID: a timestamp, NULL_VERSION or CURRENT."""
 
 
 @frozen
@@ -570,7 +583,7 @@ class Expired:
 class ExpireVersions:
     """Expires up to EXPIRED_MAX versions. Receipt.count is the number expired.
 
-    A current version is deleted as by a client, so with versioning it gets a delete marker. Noncurrent versions and
+    A current version is deleted as a client would, so with versioning it gets a delete marker. Noncurrent versions and
     lone delete markers are deleted permanently. A version stays if it has changed, is locked, or has fewer newer
     versions than before.
     """
@@ -598,11 +611,14 @@ AgingCommand = ExpireVersions | SetCursor
 
 @frozen
 class AgedVersion:
-    """A version with the facts that lifecycle rules need.
+    """An object version with the facts that lifecycle rules need.
 
-    `noncurrent` is when it was superseded, or 0 for the latest. `newer` counts the key's newer versions, and
-    `newer_objects` those that are neither the latest nor delete markers. Both may undercount above 1,000. `alone` marks
-    a delete marker that is the key's only version.
+    `noncurrent` is the time at which a newer version replaced it, or 0 for the latest version.
+
+    `newer` is the number of newer versions of the key. `newer_objects` is the same count without the latest version and
+    without delete markers. Both may be too low if there are more than 1,000.
+
+    `alone` is true for a delete marker that is the key's only version.
     """
 
     object: ObjectRow
@@ -625,7 +641,10 @@ class AgedAnswer:
 
 @frozen
 class AgedVersions(ShardQuery[AgedAnswer]):
-    """Asks for current versions that were written, and noncurrent versions that were superseded, before `before`.
+    """Asks for the versions that are old enough for a lifecycle rule.
+
+    A current version qualifies if it was written before the time `before`. A noncurrent version qualifies if it was
+    superseded before that time.
 
     If `kept` is false, it scans objects that have no other versions. If `kept` is true, it scans all other versions,
     including delete markers. Each query examines a bounded number of rows, so a page may be empty.
@@ -734,7 +753,7 @@ class RestoreVersion:
     key: str
     bucket_epoch: int
     version: Moved
-    """A version of the same key."""
+    """The version to restore. Its key must equal the command's `key`."""
     storage_class: str
     until_unix_ms: int
 
@@ -770,7 +789,10 @@ class DueRestores(ShardQuery[RestoresAnswer]):
 
 @frozen
 class SchemeUse:
-    """Counts the shard's live `blocks` of a scheme, and those that await garbage collection (`given_up`)."""
+    """The number of a shard's blocks that use one redundancy scheme.
+
+    `blocks` counts the live blocks, and `given_up` the blocks that await garbage collection.
+    """
 
     blocks: int
     given_up: int

@@ -20,9 +20,12 @@ VERSION = 8
 NAME_CHARACTERS_MAX = 64
 VALUE_BYTES_MAX = 8 * 1024
 CURSORS_MAX = 200_000
-"""Allows two cursors for every possible bucket."""
+"""The most cursors that a shard stores. It is enough for two cursors per bucket at the maximum number of buckets."""
 NO_BUCKET = ""
-"""The bucket name for cursors on the whole shard's change feed. `encode_feed_position` makes their values."""
+"""The placeholder bucket name for cursors that track the whole shard's change feed.
+
+Such a cursor's value comes from `encode_feed_position`.
+"""
 
 
 def upgrade(tx: Tx) -> None:

@@ -1,8 +1,10 @@
-"""Retries a storage class change once, if it may have skipped blocks that a backup's changelog also referenced.
+"""Schedules one retry of a storage class change that may have skipped some blocks.
 
-The version gets a row in `restores`, whose `until` is the negated stamp of the move. The row is due once the changelog
-has released all data deleted before that stamp. The version then moves to its class, as at the end of a restore.
-Releases before VERSION treat the row as an expired restore, and remove it.
+A class change skips shared blocks, and a backup's changelog may share a block only temporarily.
+
+The retry is stored as a row in the table `restores`, with the negated timestamp of the change as `until`. It becomes
+due once the changelog has released all data that was deleted before that time. The version then moves to its class, as
+at the end of a restore. Releases before VERSION treat the row as an expired restore, and remove it.
 """
 
 from __future__ import annotations
@@ -25,7 +27,10 @@ def schedule_retry(tx: Tx, bucket: str, key: bytes, version: int, at: At) -> Non
 
 
 def read_due_threshold(reader: Reader) -> int:
-    """Returns a threshold for `restores.until`. Rows at or below it are not due yet."""
+    """Returns the value of `restores.until` above which a scheduled retry is due.
+
+    Retries store a negated timestamp in that column, so older retries have higher values.
+    """
     if not has_version(reader, VERSION):
         return -INTEGER_MAX
     return 0 if _is_releasing(reader) else -int((reader.row(_OLDEST) or (0,))[0] or INTEGER_MAX)

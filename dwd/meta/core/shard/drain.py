@@ -25,15 +25,15 @@ PART = struct.Struct(">HQQ")
 
 class DrainKind(IntEnum):
     LIST = 0
-    """A list, its rows and blocks."""
+    """Deletes a block list with its rows, and releases its blocks."""
     MANIFEST = 1
-    """The lists of a manifest."""
+    """Deletes a manifest and the block lists of its parts."""
     PARTS = 2
-    """The part rows of a completed upload. Their block lists belong to the manifest, or are already queued."""
+    """Deletes a completed upload's part rows. Their block lists belong to the manifest, or are already queued."""
     UPLOAD = 3
-    """The part rows of an aborted upload, and their lists."""
+    """Deletes an aborted upload's part rows and their block lists."""
     CLASS = 4
-    """The blocks of a manifest get the storage class of their object; nothing is deleted."""
+    """Gives the blocks of a manifest the storage class of their object. Nothing is deleted."""
     CLAIM = 5
     """A manifest or upload that a split gave to the sibling shard.
 
@@ -103,7 +103,10 @@ def _drain_list(shard: Shard, target: int, at: At) -> tuple[int, bool]:
 
 
 def _drain_manifest(shard: Shard, job: int, manifest: int, progress: int, at: At) -> tuple[int, bool]:
-    """Frees one list row of the part with index `progress`. Earlier parts are already freed."""
+    """Releases the next batch of a deleted manifest's blocks: one row of one part's block list.
+
+    `progress` is the index of that part. Earlier parts are already released.
+    """
     target = _find_part_list(shard, manifest, progress)
     if target is None:
         shard.tx.run("DELETE FROM manifests WHERE manifest = ?", (manifest,))
@@ -148,7 +151,8 @@ def _claim_row(shard: Shard, job: int, manifest: int, progress: int) -> tuple[in
 def _claim_part(shard: Shard, upload: str) -> tuple[int, bool]:
     """Marks one upload part's blocks as used by the sibling shard, and deletes the part.
 
-    The first row suffices, because only single-row lists reference blocks of other keys (`lists.write_shared_list`).
+    Only the first row of the part's block list is read. That suffices, because a list that references blocks of other
+    keys always has a single row (`lists.write_shared_list`).
     """
     row = shard.tx.row("SELECT list FROM parts WHERE upload = ? ORDER BY number LIMIT 1", (upload,))
     row_extents = [] if row is None else _read_extents(shard, row[0], 0)
@@ -158,7 +162,7 @@ def _claim_part(shard: Shard, upload: str) -> tuple[int, bool]:
 
 
 def _find_part_list(shard: Shard, manifest: int, part: int) -> int | None:
-    """Returns the list of a part, counted from 0, or None past the last part."""
+    """Returns the ID of a part's block list, or None past the last part. Parts are counted from 0."""
     row = shard.tx.row(
         "SELECT substr(parts, ?, ?) FROM manifests WHERE manifest = ?", (part * PART.size + 1, PART.size, manifest)
     )

@@ -1,4 +1,4 @@
-"""The content of an object or a part, as a list of extents: ranges of blocks, one after another.
+"""Encodes the content of an object or a part as a sequence of extents. An extent is a byte range of a block.
 
 The columns `blocks` of objects, versions and lists hold one of two forms, big-endian:
 
@@ -6,9 +6,9 @@ The columns `blocks` of objects, versions and lists hold one of two forms, big-e
     form 2    0x02, (block 16 bytes, offset u32, length u32)...    from version 12 of a shard on; its length is odd
 
 Invariants:
-* each extent is one reference to its block, also where a list names a block twice;
+* each extent is one reference to its block, even if the same block appears twice in a list;
 * offsets count plain bytes, so they stay true when a block is repaired, re-encoded or sent to a remote tier;
-* an encrypted block is named whole: its ciphertext is bound to its place in one object.
+* an extent always covers an encrypted block completely, as its ciphertext is bound to its place in one object.
 """
 
 from __future__ import annotations

@@ -1,8 +1,10 @@
 """Checks and stores the fencing tokens of jobs, so that a shard rejects commands from stale runners.
 
-A shard stores the highest lease epoch that it has seen of each job. A finished job gets the epoch OVER. Its row is
-deleted only once it is below `job_floor`, under which all jobs have finished. So even a very late runner is rejected.
-At FENCES_MAX rows, new jobs must wait for SweepFences.
+A shard stores the highest lease epoch that it has seen for each job. A finished job gets the epoch OVER.
+
+All jobs with IDs below the counter `job_floor` have finished, and their commands are rejected. Only the rows of those
+jobs are deleted, so even a very late runner is rejected. If the table has FENCES_MAX rows, new jobs must wait for
+SweepFences.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Imports a version from another server with its original timestamp, instead of making it the latest.
 
-Invariant: an import replaces only the null version, only the one that its proposer saw, and never a locked one.
+Invariant: an import can replace only the null version that its proposer saw, and only if that version is unlocked.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Stages the block lists of large uploads. A list is leased until an object or a part owns it."""
+"""Collects the blocks of a large upload in a list while the upload is in progress.
+
+The list is temporary ("leased"), and can expire, until an object or a part takes it over.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,7 @@ from dwd.meta.core.tx import At
 
 @frozen
 class Staged:
-    """The state of a leased list. `new` means that its row has not been written yet."""
+    """The temporary block list of an upload in progress. `new` means that its row has not been written yet."""
 
     list: int
     bucket: str
@@ -36,7 +39,7 @@ def check_id(target: int) -> None:
 
 
 def find_leased(shard: Shard, target: int, bucket: str, key: bytes) -> Staged:
-    """Returns a leased list.
+    """Returns the temporary block list with the ID `target`.
 
     Raises NotFound meta.no_such_list if it has expired, is already owned, or belongs to another key.
     """
@@ -82,7 +85,7 @@ def append(
 
 
 def write_shared_list(shard: Shard, new: Staged, shared: Sequence[extents.Extent], length: int, at: At) -> None:
-    """Writes a permanent list of `length` bytes that shares existing blocks."""
+    """Writes a permanent block list that references `length` bytes of existing blocks."""
     shard.tx.run(
         "INSERT INTO lists VALUES (?, ?, ?, 1, ?, ?, ?, x'')",
         (new.list, new.bucket, new.key, at.stamp, len(shared), length),

@@ -1,7 +1,8 @@
 """Changes the storage class of versions. Their metadata changes at once, and their blocks move later.
 
-Invariant: a block that several objects share keeps its class. If one of them is restored, the block permanently gets
-the standard class. So no object is stored worse than its class promises, whatever happens to its copies.
+Invariant: no object is stored worse than its class promises, whatever happens to its copies. So a block that several
+objects share keeps its class. If one of those objects is restored from the archive, the block permanently gets the
+standard class.
 """
 
 from __future__ import annotations

@@ -63,7 +63,7 @@ class NewObject:
 
 
 PRESENT = "size, etag, part_count, headers, checksum, inline_id, blocks, manifest, sealing, changed"
-"""The columns of a Present."""
+"""The columns that are read to build a `Present`, the row of an existing object."""
 _FIND = f"SELECT {PRESENT} FROM objects WHERE bucket = ? AND key = ? AND version = 0"
 
 
@@ -140,7 +140,10 @@ def check_precondition(precondition: Precondition, present: Present | None) -> N
 
 
 def write(shard: Shard, bucket: str, key: bytes, new: NewObject, old: Present | None, at: At) -> None:
-    """Writes the object and releases the data of `old`. The caller has already counted the references of `new`."""
+    """Writes the object, and releases the data of the object `old` that it replaces.
+
+    The caller must already have added the references to the new object's blocks.
+    """
     put_row(shard, bucket, key, new, at)
     if old is None:
         shard.history.mark_changed(bucket, key, NULL_VERSION)
@@ -217,7 +220,7 @@ def release(shard: Shard, bucket: str, key: bytes, version: int, old: Present, a
 
 
 def release_data(shard: Shard, inline_id: int | None, named: bytes | None, manifest: int | None, at: At) -> None:
-    """Drops one reference to inline bytes, to the blocks that extents name, or to a manifest."""
+    """Drops one reference to an object's data: its inline bytes, its blocks (`named`), or its manifest."""
     if inline_id is not None:
         shard.tx.run("DELETE FROM inline_data WHERE id = ?", (inline_id,))
     elif named is not None:

@@ -1,4 +1,4 @@
-"""Scans objects into columns that SQLite concatenates itself, so that no row becomes a Python object.
+"""Reads a page of objects as columns. SQLite builds each column itself, so no row becomes a Python object.
 
 The bytes FD, FE and FF never occur in UTF-8, and so they can separate the cells (`dwd.features.sql.core.pages`).
 """
@@ -16,7 +16,10 @@ from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.tx import Reader
 
 WIDE_ROWS_MAX = 2_048
-"""The row limit for header columns. Headers take up to 8 KiB, and a page is built before its size is known."""
+"""The most rows in a page that has columns taken from object headers.
+
+The limit is low because headers take up to 8 KiB, and a page's size is known only after it is built.
+"""
 _WIDE = frozenset({ObjectFact.CONTENT_TYPE, ObjectFact.METADATA, ObjectFact.TAGS, ObjectFact.HEADERS})
 
 # ?1 bucket, ?2 first, ?3 end, ?4 below, ?5 secret, ?6 the usual content type, ?7 limit
@@ -34,9 +37,10 @@ _VERSIONS = (
     " AND key >= iif(?4, CAST(?2 || x'00' AS BLOB), ?2) AND key < ?3 AND version = 0 ORDER BY key LIMIT ?7) AS page"
     f" WHERE NOT EXISTS (SELECT 1 {_OF_KEY}) ORDER BY 1, 2 DESC LIMIT ?7"
 )
-"""Selects all versions, including unversioned keys, which exist only in `objects`.
+"""The SQL that selects all versions. It includes unversioned keys, which exist only in the table `objects`.
 
-The inner limit bounds the search for such keys. It misses none, because each row it counts adds a row to the page.
+The inner LIMIT bounds the search for unversioned keys. No key is missed, because every row of `objects` contributes at
+least one version to the page.
 """
 
 _JSON = "CAST(substr(headers, 2) AS TEXT)"
