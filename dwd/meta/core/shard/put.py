@@ -22,12 +22,12 @@ from dwd.meta.core.shard.strong import drafts
 from dwd.meta.core.tx import At
 
 INLINE_SEALING_BYTES_MAX = 1 * KIB
-"""The most that encryption may add to inline bytes."""
+"""The most bytes that encryption may add to an object's inline data."""
 Draftable = PutObject | DeleteObject | CopyInsideShard | CompleteUpload
 """The commands that can write to a strong (linearizable) bucket.
 
-If `era` holds the epoch of that bucket's config, the command only stores a draft, which Paxos must then accept.
-Receipt.count is the draft's ID.
+For such a bucket, the command's `era` field is set to the epoch of the bucket's config. The command then only stores a
+tentative write (a draft), which Paxos must accept. Receipt.count is the draft's ID.
 """
 
 

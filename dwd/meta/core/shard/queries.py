@@ -25,14 +25,19 @@ from dwd.meta.core.shard.rows import (
 
 QUERY_PAGE_MAX = 1_000
 PAGE_BYTES_MAX = 4 * MIB
-"""A page ends with the item that takes its keys and headers past this size. The page still fits in one message."""
+"""The limit on the total size of a page's keys and headers.
+
+The item that exceeds the limit is the last one on the page. The page still fits in one message.
+"""
 FROM_THE_START = BlockId(b"")
 EVERY_BUCKET = ""
 
 
 @frozen
 class ObjectAnswer:
-    """An object's row, or None, with its encrypted `inline` data or the first blocks of the requested range.
+    """An object's row and the start of its data. `object` is None if there is no such object.
+
+    The data is either encrypted `inline` bytes, or the first `blocks` of the requested range.
 
     If `more` is set, call GetBlocks with the row's manifest and the offset where these blocks end.
     """
@@ -50,9 +55,9 @@ class HeadObject(ShardQuery[ObjectAnswer]):
     bucket: str
     key: str
     version: int = CURRENT
-    """A stamp, or a constant of `dwd.base.versions`. With LATEST the result may be a delete marker."""
+    """The version ID: a timestamp, or a constant of `dwd.base.versions`. LATEST may select a delete marker."""
     imported_as: str = ""
-    """Asks instead for the version that had this ID on another server. Needs IMPORT_VERSION."""
+    """If set, the query finds the imported version that had this ID on its source server. Needs IMPORT_VERSION."""
 
 
 @frozen
@@ -69,7 +74,7 @@ class GetObject(ShardQuery[ObjectAnswer]):
     suffix: int = -1
     limit: int = 64
     version: int = CURRENT
-    """As in HeadObject."""
+    """The version to read, selected as in HeadObject."""
 
 
 @frozen
@@ -149,7 +154,7 @@ class GetObjectParts(ShardQuery[ObjectPartsAnswer]):
 
 @frozen
 class GetPart(ShardQuery[ObjectAnswer]):
-    """Asks for an upload's part as if it were an object, with the blocks of a byte range."""
+    """Asks for the blocks of a byte range of an uploaded part. The answer describes the part like an object."""
 
     bucket: str
     key: str
@@ -223,7 +228,7 @@ class GetUsage(ShardQuery[UsageAnswer]):
 
 @frozen
 class Holding:
-    """The number of blocks that share a profile and a count of missing fragments.
+    """The number of blocks that have the same redundancy profile and the same number of missing fragments.
 
     `lent` means that a fragment was handed off to a device other than its assigned one.
     """
@@ -318,7 +323,10 @@ class BucketBlocksAnswer:
 
 @frozen
 class BucketBlocks(ShardQuery[BucketBlocksAnswer]):
-    """Asks for one bucket's blocks among the next `scan` rows. There is no index by bucket, so all are scanned."""
+    """Scans the next `scan` block rows of the shard, and returns those that belong to the bucket.
+
+    The rows of all buckets have to be scanned, because there is no index by bucket.
+    """
 
     bucket: str
     after: BlockId = FROM_THE_START
@@ -337,10 +345,11 @@ class FindBlocks(ShardQuery[BlockPageAnswer]):
 
 @frozen
 class PlacedCount:
-    """The number and total size of one group of the blocks that `CountPlaced` counted.
+    """One row of the answer to `CountPlaced`: a number of blocks and their total size.
 
-    These blocks have the same `profile`. In each one's partition, the selected device number `rank` (from 0) is at
-    position `slot` of the device list.
+    Blocks are grouped by redundancy `profile`, `rank` and `slot`. `rank` is an index into `CountPlaced.slots`, so 0
+    means the first selected device in the block's partition. `slot` is that device's position in the partition's device
+    list.
     """
 
     profile: str
@@ -354,7 +363,7 @@ class PlacedCount:
 class PlacedCounts:
     counts: tuple[PlacedCount, ...]
     stride: int = 0
-    """The query's stride, or 0 if all rows were counted."""
+    """The sampling interval that was used (`CountPlaced.stride`), or 0 if all rows were counted."""
 
 
 @frozen
@@ -370,7 +379,7 @@ class CountPlaced(ShardQuery[PlacedCounts]):
     partitions: int
     slots: tuple[bytes, ...]
     stride: int = 0
-    """If above 1, only a sample is read: the rows whose placement bits are a multiple of it."""
+    """The sampling interval. If above 1, only the blocks whose placement bits are a multiple of it are counted."""
 
 
 @frozen
@@ -442,7 +451,7 @@ class GetUpload(ShardQuery[UploadAnswer]):
 
 @frozen
 class UploadsAnswer:
-    """Uploads by (key, initiated, upload), and common prefixes."""
+    """A page of uploads and common prefixes. Uploads are sorted by key, start time and upload ID."""
 
     uploads: tuple[UploadRow, ...]
     prefixes: tuple[str, ...]

@@ -1,7 +1,8 @@
 """Enforces a bucket's quota within one shard.
 
-The proposer of a write subtracts the usage elsewhere from the quota, and sends the remainder as `room`. The shard
-compares that with its own exact usage. So a bucket that fits in one shard never exceeds its quota.
+The node that proposes a write subtracts all usage outside this shard from the quota. It sends the remainder in the
+command's `room` field, and the shard compares that with its own exact usage. So a bucket that fits in one shard never
+exceeds its quota.
 """
 
 from __future__ import annotations

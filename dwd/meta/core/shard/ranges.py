@@ -1,9 +1,9 @@
-"""Key ranges as bytes: the next key after all that share a prefix, and how listings roll up by a delimiter."""
+"""Computes key ranges for listings: where a prefix ends, and which common prefix a delimiter gives a key."""
 
 from __future__ import annotations
 
 LAST = b"\xff" * 8
-"""Greater than every key: no UTF-8 has such a byte."""
+"""A value that sorts after every key, because the byte FF never occurs in UTF-8."""
 
 
 def prefix_end(prefix: bytes) -> bytes:
@@ -21,9 +21,10 @@ def common_prefix(key: bytes, prefix: bytes, delimiter: bytes) -> bytes | None:
 
 
 def page_start_key(after: bytes, prefix: bytes, delimiter: bytes) -> bytes:
-    """Returns the inclusive start key of the page that follows `after`.
+    """Returns the inclusive start key of the page that follows the marker `after`.
 
-    If `after` lies in a common prefix, that whole prefix is skipped, because it does not sort after `after`.
+    If the marker lies inside a common prefix, all keys with that prefix are skipped. The listing would report them as
+    the common prefix, which sorts at or before the marker.
     """
     if after < prefix:
         return prefix

@@ -1,7 +1,8 @@
 """Finds versions that are old enough for lifecycle rules.
 
-Objects without other versions exist only in `objects`. SQLite filters those itself, so young ones cost little. Every
-row of `versions` is examined in Python, because a version's age depends on the newer ones.
+Objects without other versions exist only in the table `objects`. SQLite filters that table by age, so skipping recent
+objects is cheap. Every row of the table `versions` is examined in Python, because a version's age depends on when a
+newer version replaced it.
 """
 
 from __future__ import annotations
@@ -19,7 +20,10 @@ OBJECTS_SCANNED = 20_000
 VERSIONS_SCANNED = 1_000
 """How many rows of each table one query examines. That takes a reader thread a few milliseconds."""
 FRONT_MAX = 1_000
-"""The most newer versions that are counted when a page starts within a key. No rule needs more."""
+"""The limit on counting a key's newer versions when a scan resumes in the middle of that key.
+
+No lifecycle rule needs a higher count.
+"""
 TRACES_MAX = 16
 """The most header substrings to filter by. Searching every row for more would take too long."""
 _STRETCH = "FROM objects o WHERE bucket = ?1 AND key >= ?2 AND key < ?3 AND version = 0"
@@ -33,7 +37,7 @@ _REST_OF_KEY = f"{_KEPT} key = ? AND stamp < ? ORDER BY stamp DESC LIMIT ?"
 _KEYS_BEHIND = f"{_KEPT} key >= ? AND key < ? ORDER BY key, stamp DESC LIMIT ?"
 _IN_FRONT = "SELECT stamp, marker FROM versions WHERE bucket = ? AND key = ? AND stamp >= ? ORDER BY stamp LIMIT ?"
 _STAMP, _MARKER = 4, 15
-"""Columns of `objects.VERSION_COLUMNS`."""
+"""The positions of these two columns in `objects.VERSION_COLUMNS`."""
 _OLDER = "SELECT 1 FROM versions WHERE bucket = ? AND key = ? AND stamp < ? LIMIT 1"
 
 
@@ -92,7 +96,7 @@ def _build_object_page(rows: list[Row], scanned: int, last_key: bytes | None) ->
 
 
 class _NewerVersions:
-    """Counts the newer versions that a scan has passed within one key."""
+    """Counts the versions of the current key that a scan has already seen. The scan reads the newest first."""
 
     def __init__(self, key: bytes) -> None:
         self.key = key

@@ -12,7 +12,10 @@ PAGE_MAX = 1_000
 
 @frozen
 class SetSubscription:
-    """Stores a bucket's notification rules, unless the shard has those of a later control group `revision`."""
+    """Stores a bucket's notification rules in the shard.
+
+    `revision` is the control group's log index at which the bucket had these rules. Newer rules are never replaced.
+    """
 
     bucket: str
     revision: int
@@ -33,7 +36,10 @@ class RemoveEvents:
 
 @frozen
 class Subscription:
-    """A bucket whose events the shard has recorded since `since_index`. `digest` is the SHA-256 of its rules."""
+    """Describes a bucket that has notification rules.
+
+    The shard has recorded its events since the log index `since_index`. `digest` is the SHA-256 of the rules.
+    """
 
     bucket: str
     owner: str
@@ -44,7 +50,7 @@ class Subscription:
 
 @frozen
 class SubscriptionsPage:
-    """Subscriptions sorted by bucket. More may follow a page of PAGE_MAX."""
+    """A page of subscriptions, sorted by bucket. If it has PAGE_MAX entries, there may be more."""
 
     subscriptions: tuple[Subscription, ...]
 
@@ -58,7 +64,10 @@ class ListSubscriptions(ShardQuery[SubscriptionsPage]):
 
 @frozen
 class EventQueue:
-    """The size of one queue. After a split, it includes the sibling's events until they are trimmed."""
+    """The size of the queue of one bucket's events for one webhook.
+
+    After a shard split, it includes the sibling shard's events until those have been removed.
+    """
 
     bucket: str
     webhook: str
@@ -68,7 +77,7 @@ class EventQueue:
 
 @frozen
 class QueuesPage:
-    """Queues sorted by bucket and webhook. More may follow a page of PAGE_MAX."""
+    """A page of queues, sorted by bucket and webhook. If it has PAGE_MAX entries, there may be more."""
 
     queues: tuple[EventQueue, ...]
 

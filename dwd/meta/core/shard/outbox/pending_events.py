@@ -1,8 +1,10 @@
-"""Delays the notifications of a strong (linearizable) bucket until Paxos decides which writes happened, in which order.
+"""Delays the notifications of a strong (linearizable) bucket until Paxos has decided and ordered its writes.
 
-A local write is a draft until it is decided. A region may learn of a later write first, so that its own write never
-becomes visible. The event is therefore emitted when the draft is decided. The event of a replicated write that arrives
-meanwhile also waits, because the draft may be ordered before that write.
+A local write that Paxos has not decided yet is called a draft. Its event is emitted when the draft is decided, rather
+than when it becomes visible. It may never become visible, because the region may learn of a later write first.
+
+If a write from another region arrives while the key has a draft, its event waits too. Paxos may order the draft before
+that write.
 """
 
 from __future__ import annotations
@@ -25,7 +27,7 @@ def delay_draft_event(shard: Shard, bucket: str, key: bytes, dot: int, change: O
 
 
 def delay_replicated_event(shard: Shard, bucket: str, key: bytes, dot: int) -> None:
-    """Delays the event that replication has just added, if its key has an undecided draft."""
+    """Holds back the event of a just-replicated write, if Paxos has yet to decide a local write of the same key."""
     if shard.outbox.changes and bucket in shard.strong_buckets() and _has_drafts(shard, bucket, key):
         *_, change = shard.outbox.changes.pop()
         shard.tx.run(f"DELETE {_OF_KEY} AND replicated = 1", (bucket, key))
@@ -62,7 +64,10 @@ def emit_decided_events(shard: Shard, bucket: str, key: bytes, decree: Decree) -
 
 
 def discard_draft_event(shard: Shard, bucket: str, key: bytes, dot: int) -> None:
-    """Removes a discarded draft's event. After the key's last draft, it emits any delayed replicated event."""
+    """Deletes the delayed event of a draft (an undecided local write) that is being discarded.
+
+    If the key has no other drafts, this emits the delayed event of a replicated write, if there is one.
+    """
     if not schema.exists(shard.tx):
         return
     shard.tx.run(f"DELETE {_OF_KEY} AND replicated = 0 AND dot = ?", (bucket, key, dot))

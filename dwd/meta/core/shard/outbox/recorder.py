@@ -2,7 +2,7 @@
 
 Invariants:
 * the positions of a key's events always increase, even across splits and merges, because they contain the log index;
-* after a `flush`, `outbox_queues` holds the sums of `outbox`, however the entries were cut into batches.
+* after a `flush`, `outbox_queues` has each queue's exact totals, regardless of how log entries were batched.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _BY_LIFECYCLE = {Event.DELETED: Event.EXPIRED, Event.MARKED: Event.EXPIRY_MARKED
 _CREATIONS = (Event.PUT, Event.COMPLETED)
 _HEAD = "FROM outbox WHERE bucket = ? AND webhook = ? AND (position, key) <= (?, ?)"
 _TAGGING = {"PutObjectTagging": Event.TAGGED, "DeleteObjectTagging": Event.UNTAGGED}
-"""These requests emit an event even if the tags do not change. An unchanged ACL emits none."""
+"""The event that each tagging request emits, even if the tags do not change. An unchanged ACL emits no event."""
 
 
 class _Subscription(NamedTuple):
@@ -38,7 +38,10 @@ class _Subscription(NamedTuple):
 
 
 class Outbox:
-    """A shard's outbox. Commands `add` their changes, and the engine then calls `record`."""
+    """A shard's outbox of notification events.
+
+    A command reports each of its changes with `add`. After the command, the engine calls `record` to store the events.
+    """
 
     def __init__(self, tx: Tx) -> None:
         self._tx = tx

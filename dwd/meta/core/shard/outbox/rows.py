@@ -10,7 +10,7 @@ from typing import NamedTuple
 from dwd.base.notifications import Event, RequestOrigin
 
 ORDINAL_BITS = 16
-"""How many low bits of a position count the events within one log entry."""
+"""The number of low bits in an event's queue position that number the events within one log entry."""
 ROW_OVERHEAD_BYTES = 32
 
 
@@ -27,7 +27,10 @@ class ObjectChange(NamedTuple):
 
 
 class Details(NamedTuple):
-    """An event, stored as a JSON array, so fields may only be appended. `rule_ids` are the rules that matched."""
+    """The stored details of a notification event. `rule_ids` are the notification rules that matched.
+
+    It is stored as a JSON array, so new fields may only be added at the end.
+    """
 
     event: str
     rule_ids: Sequence[str]
