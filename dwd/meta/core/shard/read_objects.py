@@ -39,7 +39,10 @@ from dwd.meta.core.shard.rows import ObjectRow, OwnedBlock, PlacedBlock
 from dwd.meta.core.tx import Reader, Row
 
 IMPORTED_VERSIONS_MAX = 100_000
-"""The most imported versions of one key. Their IDs have no index, so a lookup scans them, oldest first."""
+"""The most imported versions that one key may have.
+
+The limit is needed because their original IDs have no index, so a lookup scans the versions, oldest first.
+"""
 _IMPORTED = (
     "SELECT stamp FROM (SELECT stamp, headers FROM versions WHERE bucket = ? AND key = ? ORDER BY stamp LIMIT ?)"
     " WHERE instr(headers, CAST(CAST(? AS TEXT) || stamp || ',' AS BLOB)) LIMIT 1"
@@ -250,10 +253,10 @@ def locate_extents(reader: Reader, encoded: bytes, base: int, within: int, salt:
 
 
 def _locate(reader: Reader, name: BlockId, own: Bounds | None) -> tuple[OwnedBlock, BundleMember | None, bool]:
-    """Looks up the block that an extent references as `name`.
+    """Looks up the block that an object references by the ID `name`.
 
-    Returns the block, the bundle member if the block is a bundle, and whether another shard owns the block. Rows
-    outside the key range `own` are stale leftovers of a split.
+    Returns the block, the object's position in it if several small objects share it, and whether another shard owns it.
+    A row outside the key range `own` is a stale leftover of a split, so its block counts as another shard's.
     """
     bundled = members.find(reader, name)
     member = bundled.member if bundled else None
@@ -362,6 +365,7 @@ class _Page:
         self._size += len(prefix)
 
     def answer(self, *, truncated: bool) -> VersionsAnswer:
+        """Builds the query's answer from the versions and prefixes collected so far."""
         key, version = self._next
         return VersionsAnswer(
             versions=tuple(self._versions),

@@ -1,7 +1,7 @@
 """Counts references to blocks, to bundle members, and to blocks that another shard owns ("foreign" blocks).
 
-Dropping the last reference to a local block queues it for garbage collection. A foreign block is only left marked as
-unused.
+Dropping the last reference to a local block queues it for garbage collection. Dropping the last reference to a foreign
+block only marks it as unused in this shard.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from dwd.meta.core.tx import At
 
 
 def add_reference(shard: Shard, name: BlockId) -> None:
-    """Counts one more reference."""
+    """Increments the reference count of the block or bundle member with the ID `name`."""
     convert_to_foreign(shard, name)
     if members.find(shard.tx, name):
         members.change_refs(shard, name, 1)
@@ -29,7 +29,7 @@ def add_reference(shard: Shard, name: BlockId) -> None:
 
 
 def release(shard: Shard, name: BlockId, at: At) -> None:
-    """Drops one reference."""
+    """Decrements the reference count of the block or bundle member with the ID `name`."""
     convert_to_foreign(shard, name)
     if member := members.find(shard.tx, name):
         if member.refs > 1:
@@ -90,7 +90,7 @@ def is_own(shard: Shard, name: BlockId) -> bool:
 
 
 def convert_to_foreign(shard: Shard, name: BlockId) -> None:
-    """Replaces the row of a block that a split gave to the sibling shard with a cross-shard reference."""
+    """Replaces a block's row with a cross-shard reference, if a split has given the block to the sibling shard."""
     if foreign_row := remove_sibling_row(shard, name):
         foreign.store_reference(shard.tx, foreign_row)
 

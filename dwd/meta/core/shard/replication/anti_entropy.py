@@ -67,7 +67,10 @@ def answer(reader: Reader, query: SurveyQuery) -> object:
 
 
 def sum_nodes(terms: Iterable[Row]) -> tuple[TreeNode, ...]:
-    """Sums (number, digest, versions) rows into one tree node per number, in ascending order."""
+    """Builds Merkle tree nodes from rows of (node number, digest, version count), sorted by node number.
+
+    The digests and counts of rows with the same node number are added up.
+    """
     sums: dict[int, tuple[int, int]] = {}
     for number, digest, versions in terms:
         before = sums.get(number, (0, 0))

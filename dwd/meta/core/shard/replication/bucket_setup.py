@@ -1,4 +1,7 @@
-"""Starts a bucket's replication, creates entries for its existing versions, and removes that state at the end."""
+"""Starts and stops the replication of a bucket in one shard.
+
+Starting creates a replication entry for each existing version. Stopping deletes the bucket's replication state.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +40,7 @@ SELECT coalesce(max(min(cursor, coalesce(
 """
 """The SQL for the feed position up to which at least one other region has received every entry."""
 _KEYS = {"debts": "key, slot, region", "entries": "leaf, key, slot", "leaves": "leaf", "decisions": "number"}
-"""The tables that are cleared in batches, each with the rest of its primary key."""
+"""The tables that are cleared when a bucket's replication ends, each with its primary key columns after `bucket`."""
 
 
 def start_replication(shard: Shard, command: ShareBucket, at: At) -> Receipt:

@@ -1,6 +1,6 @@
 """The commands for replicated buckets. Each is idempotent.
 
-All but SetWriteGate, ShareBucket and ForgetBucket fail with Unavailable geo.not_shared before ShareBucket.
+Until ShareBucket has run, all others except SetWriteGate and ForgetBucket fail with Unavailable geo.not_shared.
 """
 
 from __future__ import annotations
@@ -37,8 +37,9 @@ class SetWriteGate:
 
 @frozen
 class ShareBucket:
-    """Starts to record the bucket's writes, and to replicate them to exactly `peers`. Refused: Conflict
-    geo.other_bucket until an earlier bucket of that name has been removed by ForgetBucket.
+    """Starts recording the bucket's writes, and replicating them to exactly the regions in `peers`.
+
+    Fails with Conflict geo.other_bucket until ForgetBucket has removed any earlier bucket of that name.
     """
 
     bucket: str
@@ -47,16 +48,16 @@ class ShareBucket:
     own: RegionId
     peers: tuple[RegionId, ...]
     filters: tuple[str, ...] = ()
-    """`Replication.encode_filters` of each peer, in their order."""
+    """The replication filters of each region in `peers`, in that order, encoded by `Replication.encode_filters`."""
     stale: bool = False
     """Whether this region no longer hosts the bucket.
 
     A new peer then gets only the entries that this region has not sent anywhere yet. Other regions can supply the rest.
     """
     added: tuple[RegionId, ...] = ()
-    """The peer regions that may have left earlier and dropped their copies.
+    """The peer regions that may be rejoining after they dropped their copies of the bucket.
 
-    From DROP_COPIES_VERSION on, such a peer's new feed also includes the entries that originally came from that peer.
+    From DROP_COPIES_VERSION on, such a peer is also sent the versions that originally came from it.
     """
 
 
@@ -85,7 +86,11 @@ class CollectTombstones:
 
 @frozen
 class Copy:
-    """A local version to drop. `changed` is its feed position at the time when the regions were compared."""
+    """A version that `DropCopies` should remove from this region.
+
+    `changed` is its position in the replication feed when the regions were compared. If the version has changed since,
+    it is kept.
+    """
 
     slot: Slot
     changed: Stamp
@@ -95,12 +100,15 @@ class Copy:
     The resulting tombstone loses to every write.
     """
     lost_to: Stamp = NO_DOT
-    """If set, a withdrawn object is kept as a conflict record that lost to this write."""
+    """The ID of the write that this version lost to. If set, a `withdrawn` version is kept as a conflict record."""
 
 
 @frozen
 class DropCopies:
-    """Removes local versions and their entries, unless they changed or await a retry. The receipt has the `count`."""
+    """Removes versions from this region only, together with their replication entries.
+
+    Versions that have changed or still await a delivery retry are skipped. Receipt.count is the number removed.
+    """
 
     bucket: str
     copies: tuple[Copy, ...]
@@ -108,7 +116,9 @@ class DropCopies:
 
 @frozen
 class AdvanceFeed:
-    """Records that the region has all entries in (`after`, `until`], except `owed`, which join its retry queue.
+    """Advances a region's cursor in the bucket's replication feed from `after` to `until`.
+
+    The region has received all entries in (`after`, `until`] except those in `owed`, which join its retry queue.
 
     Fails with Conflict geo.cursor_moved.
     """
@@ -152,9 +162,11 @@ class StageRemote:
 
 @frozen
 class MergeRemote:
-    """Merges another region's state of one version. The data is `inline`, one `block`, or was staged.
+    """Merges another region's state of one object version into this shard.
 
-    Receipt.existed means that the content and `block` went unused. Receipt.more means that a conflict was recorded.
+    The version's data is in `inline`, is in one `block`, or was sent earlier with StageRemote. Receipt.existed means
+    that the content and `block` were not used. Receipt.more means that a conflict was recorded.
+
     Refused: Busy geo.content_needed; Unavailable geo.clock_ahead, geo.settings_behind; Conflict geo.maybe_deleted,
     geo.stamp_taken; PermissionDenied objects.locked, meta.quota_exceeded; InvalidArgument.
     """
@@ -168,7 +180,10 @@ class MergeRemote:
     register: Register
     source: RegionId
     vouched: Stamp
-    """When the source last had reason to believe that the version exists."""
+    """The latest time at which the source region knew the version to exist.
+
+    An unknown version is refused as possibly deleted if this region has already collected newer tombstones.
+    """
     content: Content | None = None
     inline: bytes | None = field(default=None, repr=False)
     block: StoredBlock | None = None

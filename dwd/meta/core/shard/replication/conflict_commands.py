@@ -1,4 +1,4 @@
-"""Conflict records, the queries for them, and the command that closes one."""
+"""The queries for write conflicts between regions, and the command that resolves a conflict."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from dwd.meta.core.shard.rows import ObjectRow, Room
 
 RECORDS_PAGE_MAX = 100
 DECISIONS_MAX = 500
-"""The most decisions that a shard remembers for each bucket."""
+"""The most resolved conflicts that a shard keeps in each bucket's history."""
 LOSER_DELETED_VERSION = 19
 REPLACEMENTS_VERSION = 19
-"""From this shard version on, a region keeps each conflicting write until the write that replaces it arrives."""
+"""The first shard version in which a region keeps a conflicting write until the write that replaces it arrives."""
 KEEP_EDITS_VERSION = 19
 """From this shard version on, tag and ACL edits survive a concurrent automatic conflict resolution."""
 
@@ -43,13 +43,13 @@ class ConflictRecord:
     recorded: Stamp
     """When the record last changed in this region."""
     is_early: bool
-    """The record came to this region before the write that it lost to."""
+    """Whether the conflict record reached this region before the winning write did."""
     is_overtaken: bool
     """Whether a client wrote or deleted the key after seeing one of the conflicting writes."""
     is_current_overtaken: bool
     """Whether conflict resolution restored the current version although a client had already overwritten it."""
     is_loser_deleted: bool = False
-    """A client deleted the key in a region that had the conflicting version. Set from LOSER_DELETED_VERSION on."""
+    """Whether a client deleted the key in a region that had the losing version. Set from LOSER_DELETED_VERSION on."""
 
     @property
     def key(self) -> str:
@@ -58,17 +58,17 @@ class ConflictRecord:
 
     @property
     def current_stamp(self) -> Stamp:
-        """A value that changes whenever the current side is written, edited or deleted."""
+        """A value that changes whenever the key's current version is written, edited or deleted."""
         return NO_DOT if self.current is None else self.current.newest
 
     @property
     def current_object(self) -> ObjectRow | None:
-        """What a client would read; None where the key is deleted."""
+        """The object that a client would read, or None if the key is deleted."""
         return None if self.current_row is None or self.current_row.marker else self.current_row
 
     @property
     def has_later_version(self) -> bool:
-        """Whether the key has a version with its own ID that is newer than the conflicting null version."""
+        """Whether a version with its own ID has been written on top of the null version, where the conflict arose."""
         return self.current_row is not None and self.current_row.version != NULL_VERSION
 
 
@@ -84,7 +84,7 @@ class ConflictDecision:
     suffix: str
     loser_region: RegionId
     current_region: RegionId
-    """The region that wrote the current side, or 0 if that is a deletion whose tombstone is gone."""
+    """The region that wrote the winning version. It is 0 if the key was deleted and its tombstone is gone."""
 
 
 @frozen

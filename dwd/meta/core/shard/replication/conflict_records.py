@@ -1,8 +1,11 @@
-"""Stores the writes and deletions that lost a conflict (`dwd.base.crdt.resolutions`).
+"""Stores the writes and deletions that lost a conflict between regions (`dwd.base.crdt.resolutions`).
 
-A losing write becomes a conflict record. A losing deletion becomes a tombstone called a trace. Both are stored under
-the version ID `conflict_version_id(dot)`, where the dot is the change's timestamp and region. Closing a record turns it
-into a tombstone with a new dot. That tombstone still shows which writes the losing writer had seen.
+A losing write is kept as a hidden version, called a conflict record. A losing deletion is kept as a hidden tombstone,
+called a trace. Both get a version ID that `conflict_version_id` derives from the change's dot (its timestamp and
+region).
+
+Resolving a conflict turns its record into a tombstone with a new dot. That tombstone still lists the writes that the
+losing writer had seen.
 """
 
 from __future__ import annotations
@@ -22,7 +25,7 @@ from dwd.meta.core.shard.versions import Version
 from dwd.meta.core.tx import At, Reader, has_version
 
 SUCCESSORS_MAX = 64
-"""The most later conflict records of a key that are searched for a change that superseded a given write."""
+"""The search limit for checking whether a write was superseded: how many later conflict records of its key are read."""
 _LATER = (
     f"SELECT {entries.COLUMNS} FROM entries"
     " WHERE bucket = ? AND leaf = ? AND key = ? AND slot > ? ORDER BY slot LIMIT ?"
@@ -32,7 +35,9 @@ _LATER = (
 def record_losing_write(
     shard: Shard, bucket: str, slot: Slot, here: Register, there: Register, found: Version | None, at: At
 ) -> int:
-    """Records a conflict if the remote write `there` replaces `here`, a local write or deletion it has not seen.
+    """Records a conflict if a remote write replaces a local write or deletion that its writer had not seen.
+
+    `here` is the local state, and `there` is the remote state.
 
     Returns the version ID under which to keep the losing data, or 0 if it need not be kept.
     """
@@ -67,7 +72,7 @@ def add_record(shard: Shard, bucket: str, key: str, loser: Register, winner: Reg
 
 
 def is_superseded(reader: Reader, bucket: str, key: str, register: Register) -> bool:
-    """Returns whether a client overwrote or deleted this write, with a change that also lost a conflict."""
+    """Returns whether a client overwrote or deleted this write, and that later change then lost a conflict itself."""
     return any(_find_successors(reader, bucket, key, register))
 
 

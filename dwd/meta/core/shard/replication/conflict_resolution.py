@@ -3,7 +3,7 @@
 Invariants:
 * one transaction releases the record's data and writes its replacement, so after a crash both or neither happened;
 * the conflicting version is never decrypted here, so objects under customer-provided keys can be chosen too;
-* a winner that a strategy replaces with the conflicting version becomes a conflict record itself.
+* if automatic resolution chooses the losing version, the former winner becomes a conflict record itself.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ def make_no_conflict_error(bucket: str) -> NotFound:
 
 
 def make_changed_error() -> Conflict:
-    """Returns the error for a decision about a version that the key no longer has."""
+    """Returns the error for resolving a conflict whose object has changed since the conflict was inspected."""
     return Conflict(
         "geo.conflict_changed",
         "the object was changed after the conflict was looked at",

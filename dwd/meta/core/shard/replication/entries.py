@@ -1,9 +1,11 @@
-"""Stores entries: one CRDT register for each version of a replicated bucket, in the order of their changes.
+"""Stores replication entries. An entry is the CRDT register of one version in a replicated bucket.
+
+The entries, in the order of their changes, form the bucket's replication feed. One column is encoded as follows:
 
     history   JSON: [vector, lost to, edits seen, [[name, dot, value], ...]], a resolution adds [winner, seen, origin]
               A closed conflict record may add its replacement, [suffix, dot]. Release 1.1 ignores that.
 
-Invariants: every change takes the next position of the bucket's feed; a leaf is the sum of its entries.
+Invariants: every change gets the next position in the feed; a Merkle leaf's digest is the sum of its entries' digests.
 """
 
 from __future__ import annotations
@@ -47,7 +49,7 @@ def decode_entry(row: Row) -> SharedEntry:
 
 
 def make_not_replicated_error(bucket: str) -> Unavailable:
-    """Returns the error for a command that comes before ShareBucket."""
+    """Returns the error for a replication request that arrives before the shard has begun to replicate the bucket."""
     return Unavailable("geo.not_shared", f"bucket {bucket} is not ready for other regions yet", hint="try again soon")
 
 

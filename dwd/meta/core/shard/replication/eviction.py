@@ -42,8 +42,8 @@ def drop_copies(shard: Shard, command: DropCopies, at: At) -> Receipt:
 def _replace_with_tombstone(shard: Shard, bucket: str, entry: SharedEntry, lost_to: Stamp, at: At) -> bool:
     """Replaces a local version with a tombstone that loses to every write. Returns False if the version is locked.
 
-    The tombstone lets other regions' versions in. Without any entry, a version older than the last collected tombstone
-    would be rejected as possibly deleted.
+    The tombstone ensures that this region still accepts the version from other regions. If there were no entry at all,
+    an incoming version older than the last collected tombstone would be rejected as possibly deleted.
     """
     slot, keep_as = entry.slot, 0
     if (version := slots.find(shard.tx, bucket, slot)) is not None:

@@ -1,4 +1,6 @@
-"""Tracks what each region has acknowledged of a bucket: a cursor, and a retry queue (`Debt`) of skipped entries.
+"""Tracks which of a bucket's changes each other region has acknowledged.
+
+Each region has a cursor in the bucket's feed of replication entries, and a retry queue (`Debt`) of skipped entries.
 
 Invariants:
 * a region has every entry up to its cursor, except those in its retry queue. One command changes both;
@@ -58,7 +60,10 @@ def update_retry_queue(tx: Tx, command: SettleDebts, at: At) -> Receipt:
 
 
 def collect_tombstones(shard: Shard, command: CollectTombstones, at: At) -> Receipt:
-    """Applies CollectTombstones. Tombstones of keys with open conflicts are renewed, because resolution needs them."""
+    """Deletes a batch of old tombstones that every region has acknowledged.
+
+    If a key has an open conflict, its tombstone is renewed instead, because resolving the conflict needs it.
+    """
     tx, bucket = shard.tx, command.bucket
     expired = [row for row in list_acked_tombstones(tx, bucket, STEP_ROWS) if row[0] < command.before]
     for changed, leaf, key, name in expired:

@@ -56,9 +56,9 @@ def rank_of(slot: Slot, dated: int) -> int:
 
 
 def find_neighbor_versions(reader: Reader, query: FindRelatives) -> EntriesAnswer:
-    """Returns the entries of a key's two lowest version IDs.
+    """Returns the replication entries of up to five versions of a key that are not deleted.
 
-    Of the versions from `query.rank` on, it also returns the first two and the last.
+    They are the two with the lowest IDs and, among those with IDs from `query.rank` on, the first two and the last.
     """
     key = query.key.encode()
     row_key = (query.bucket, leaf_of(key), key)
