@@ -22,7 +22,7 @@ from dwd.meta.core.shard.state import Shard, check_key_envelope, check_metadata
 from dwd.meta.core.tx import At, Reader
 
 LEASE_RENEWAL_MS = 3_600_000
-"""The leases of earlier parts are renewed this often, so that a long transfer does not lose them."""
+"""How often a transfer renews the leases on the parts that it has already staged, so that they do not expire."""
 
 
 def make_content_needed_error() -> Busy:
@@ -54,7 +54,7 @@ def stage_remote_block(shard: Shard, command: StageRemote, at: At) -> Receipt:
 
 
 def read_resume_offset(reader: Reader, query: GetArrived) -> int:
-    """Returns the first byte of the version that is not staged."""
+    """Returns the offset at which a version's transfer should resume: the first byte that has not arrived."""
     if query.only_part is not None:
         staged = _staged_bytes(reader, _list_id(query.bucket, query.slot, query.dot, query.only_part))
         return CLOSED if staged is None else staged
@@ -96,7 +96,7 @@ def check(shard: Shard, command: MergeRemote, content: Content, at: At) -> None:
 
 
 def attach_data(shard: Shard, command: MergeRemote, content: Content, at: At) -> objects.NewObject:
-    """Attaches the data to the version. `check` must have passed."""
+    """Takes ownership of the received data, and returns the object row to write. `check` must have passed."""
     if command.block is not None:
         blocks.add(shard, (command.block,), command.bucket, command.key.encode(), command.storage_class)
     return objects.NewObject(

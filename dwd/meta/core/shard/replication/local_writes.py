@@ -23,7 +23,10 @@ Description = tuple[bytes, Lock]
 
 
 def make_version_time(shard: Shard, bucket: str, at: At) -> At:
-    """Returns the time of a new version. In a replicated bucket its stamp is a dot, which includes the region."""
+    """Returns the log index and timestamp for a new version.
+
+    In a replicated bucket, the timestamp also identifies this region (it is a CRDT dot).
+    """
     return At(index=at.index, stamp=entries.next_change_id(shard, bucket, at)) if shard.region_for(bucket) else at
 
 
@@ -40,7 +43,8 @@ def record_write(shard: Shard, bucket: str, key: bytes, name: int, at: At, *, si
 def record_deletion(shard: Shard, bucket: str, key: bytes, name: int, at: At, *, expired: bool = False) -> None:
     """Records a version's deletion with a tombstone.
 
-    If the version `expired`, the tombstone ranks just above it, and so loses to a newer write in another region.
+    `expired` means that a lifecycle rule deleted the version. The tombstone is then ordered directly after that
+    version, so that a newer write in another region wins over it.
     """
     shard.trackers.record_change(bucket, key, name, deleted=True)
     if shard.region_for(bucket):
@@ -89,6 +93,6 @@ def record_edit(
 
 
 def compliance_until(shard: Shard, bucket: str, key: str, name: int) -> int:
-    """Returns when the compliance retention that any region set on the version ends (Unix ms), or 0."""
+    """Returns the time (Unix ms) until which any region has put the version under compliance retention, or 0."""
     entry = entries.find(shard.tx, bucket, Slot(key=key, name=name)) if shard.region_for(bucket) else None
     return 0 if entry is None else version_notes.compliance_until(entry.register.notes)

@@ -176,7 +176,8 @@ def _require_versioning(command: MergeRemote) -> None:
 def _require_unlocked(found: versions.Version, here: Register, there: Register, at: At) -> None:
     """Raises PermissionDenied if a remote write would replace a locked version.
 
-    The other region checked the locks that it knew of. Compliance mode is checked again, as no region can waive it.
+    Locks that the writing region knew of are not checked again, because it has checked them. The exception is a lock in
+    compliance mode, which no region may override.
     """
     now = stamp_ms(at.stamp)
     locking = [here.dot, *(note.dot for note in here.notes.kept if note.name in version_notes.OF_LOCKS)]

@@ -34,16 +34,16 @@ class ListShares(ShardQuery[SharesAnswer]):
 class FeedAnswer:
     parcels: tuple[Parcel, ...]
     until: Stamp
-    """The position up to which the page is complete."""
+    """The feed position up to which this page includes every change."""
     sifted: int = 0
     """The feed position up to which the region's former replication filters may have skipped entries."""
 
 
 @frozen
 class FeedPage(ShardQuery[FeedAnswer]):
-    """Asks for the entries that changed after a position, except those that came from `region`.
+    """Asks for a page of the bucket's replication feed to send to `region`, starting after the position `after`.
 
-    Local writes that have no blocks include their content.
+    Entries that came from that region are omitted. Entries for local writes that have no blocks include their content.
     """
 
     bucket: str
@@ -53,7 +53,7 @@ class FeedPage(ShardQuery[FeedAnswer]):
 
 @frozen
 class DebtsAnswer:
-    """Items of the retry queue, each with its current entry at the same index."""
+    """Items of a retry queue. `entries[i]` is the current replication entry of the version in `debts[i]`."""
 
     debts: tuple[Debt, ...]
     entries: tuple[SharedEntry, ...]
@@ -104,16 +104,17 @@ class KeyStateAnswer:
     floor: int = 0
     entries: tuple[SharedEntry, ...] = ()
     next_floor: int = 0
-    """Where the next page begins; 0 on the last."""
+    """The `floor` with which to request the next page, or 0 if this is the last page."""
     horizon: int = 0
     """The feed position of the bucket's newest garbage-collected tombstone."""
 
 
 @frozen
 class GetKeyState(ShardQuery[KeyStateAnswer]):
-    """Asks for a key's entries: the null version, `version`, and a page of the versions from ID `floor` on.
+    """Asks for the replication entries of a key's versions. Conflict records are omitted.
 
-    A floor of 0 means the newest version that is not deleted. Conflict records are omitted.
+    The answer covers the null version, the version `version`, and a page of the versions with IDs from `floor` on. If
+    `floor` is 0, the page starts at the newest version that is not deleted.
     """
 
     bucket: str
@@ -132,7 +133,7 @@ class DeliveryAnswer:
     left_out: tuple[RegionId, ...] = ()
     """The regions whose replication rules do not match the version."""
     filters: tuple[str, ...] = ()
-    """The fingerprints of the filters that the feeds use, in the order of their regions."""
+    """A short hash of each peer region's replication filters, sorted by region."""
 
 
 @frozen
@@ -203,7 +204,7 @@ class Delivery(IntEnum):
 
 @frozen
 class TreeNode:
-    """The root, a branch or a leaf (`dwd.base.crdt.merkle`)."""
+    """A node of a bucket's Merkle tree: the root, a branch or a leaf (`dwd.base.crdt.merkle`)."""
 
     number: int
     digest: bytes
@@ -212,7 +213,7 @@ class TreeNode:
 
 @frozen
 class Sighting:
-    """The fields of an entry that a comparison needs, with its delivery status for one other region."""
+    """A summary of one replicated version, used to compare regions, with its delivery status for one other region."""
 
     slot: Slot
     dot: Stamp
@@ -228,7 +229,7 @@ class Sighting:
     """Whether the version matches none of the other region's replication rules."""
     dated: Stamp
     has_replacement: bool = False
-    """Whether the entry closes a conflict record whose contents were kept in another write."""
+    """Whether this is the tombstone of a resolved conflict whose losing data was kept by writing it again."""
 
     @property
     def rank(self) -> tuple[Stamp, Stamp]:
@@ -273,7 +274,7 @@ class SurveyLeaves(ShardQuery[SightingsAnswer]):
 
 @frozen
 class SurveyKey(ShardQuery[SightingsAnswer]):
-    """Asks for a page of the entries of a key: first those that the region lacks, then the newest."""
+    """Asks for a page of one key's replication entries. Those that `region` lacks come first, then the newest."""
 
     bucket: str
     region: RegionId

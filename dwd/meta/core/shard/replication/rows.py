@@ -45,7 +45,7 @@ class ContentPart:
 
 @frozen
 class Content:
-    """A version's metadata, as another region needs it."""
+    """The metadata of an object version, in the form that is sent to other regions."""
 
     size: int
     etag: str
@@ -87,7 +87,7 @@ class Parcel:
 
 @frozen
 class Debt:
-    """An item of the retry queue: an entry that a region still lacks although the cursor has passed it."""
+    """An item of a region's retry queue: a version that the replication feed has passed without delivering it."""
 
     slot: Slot
     changed: Stamp
@@ -127,13 +127,16 @@ class Share:
     adopting: bool
     """Whether some objects that predate the bucket's replication still lack replication entries."""
     collectable: Stamp
-    """The position of the oldest tombstone that every region has acknowledged; 0 where there is none."""
+    """The feed position of the oldest tombstone that every region has acknowledged, or 0 if there is none."""
     feeds: tuple[Feed, ...]
 
 
 @frozen
 class Backlog:
-    """A bucket's changes that a region lacks. `oldest` is the time of the first, and `parked` counts dead letters."""
+    """Totals of a bucket's changes that a region has not received.
+
+    `oldest` is the time of the oldest such change, and `parked` is the number of dead letters.
+    """
 
     bucket: str
     region: RegionId

@@ -1,7 +1,10 @@
-"""Writes the rows of one object version (a slot) during a merge, at any position among its key's versions.
+"""Inserts, replaces and removes single object versions when changes from other regions are merged.
 
-This module creates no entries. The invariants of `dwd.meta.core.shard.versions` hold again after `sync_current_row`.
-Conflict records are in the table `displaced`. They do not count as bucket usage, and clients cannot address them.
+A `Slot` identifies the version, which need not be its key's latest. This module creates no replication entries. The
+invariants of `dwd.meta.core.shard.versions` hold again after `sync_current_row`.
+
+The losing versions of conflicts are in the table `displaced`. They do not count as bucket usage, and clients cannot
+address them.
 """
 
 from __future__ import annotations
@@ -20,7 +23,7 @@ _ROW = f"(bucket, key, stamp, is_null, marker, changed, {versions.CONTENT}, lock
 
 
 def find(reader: Reader, bucket: str, slot: Slot) -> versions.Version | None:
-    """Returns the version in a slot."""
+    """Returns the object version that `slot` identifies, or None."""
     return versions.find(reader, bucket, slot.key.encode(), slot.name)
 
 

@@ -1,9 +1,11 @@
-"""Represents a version's tags, access and lock as notes (`dwd.base.crdt.notes`). Concurrent edits resolve as follows.
+"""Converts a version's tags, ACL and lock to and from notes, the entries of a CRDT map (`dwd.base.crdt.notes`).
+
+When regions edit the same note concurrently, the result is as follows:
 
     tag:NAME    the latest value
     access      the latest value
     retention   "MODE UNTIL": the one that ends last is shown; a compliance retention still applies until it ends
-    compliance  "2 UNTIL": such a compliance retention, after the longer governance retention was edited
+    compliance  "2 UNTIL": preserves that compliance retention when the longer governance retention is edited
     hold        on, while any edit that set it remains
 
 The storage class is not a note: each region moves its own copy according to the bucket's lifecycle rules.
@@ -47,13 +49,16 @@ def apply_notes_to_headers(headers: bytes, notes: Notes) -> bytes:
 
 
 def lock_of(notes: Notes) -> Lock:
-    """Returns the retention that ends last, and the legal hold."""
+    """Returns the object lock that the notes describe: the retention that ends last, and any legal hold."""
     until_unix_ms, mode = max(_retentions(notes), default=(0, LockMode.NONE))
     return Lock(mode=mode, until_unix_ms=until_unix_ms, hold=any(note.name == HOLD for note in notes.kept))
 
 
 def compliance_until(notes: Notes) -> int:
-    """Returns the Unix ms until which nobody may delete the version, even where `lock_of` shows governance."""
+    """Returns when the version's compliance retention ends (Unix ms), or 0. Nobody may delete it before then.
+
+    This applies even if `lock_of` reports a longer retention in governance mode.
+    """
     return max((until for until, mode in _retentions(notes) if mode is LockMode.COMPLIANCE), default=0)
 
 

@@ -38,7 +38,7 @@ def apply(shard: Shard, command: commands.ReshardingCommand, at: At) -> Receipt:
 
 
 def data_voters(configuration: Configuration) -> Configuration:
-    """Returns the initial configuration of a shard's children: its voters without the witnesses."""
+    """Returns the voters that store data, without witnesses. They are the first members of the shard's children."""
     return Configuration(members=tuple(voter for voter in configuration.voters() if voter.role is MemberRole.VOTER))
 
 

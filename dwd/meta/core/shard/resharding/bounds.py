@@ -71,7 +71,10 @@ def read_trim_bounds(reader: Reader) -> Bounds | None:
 
 
 def own_rows_sql(reader: Reader) -> LiteralString:
-    """Returns the condition that a row with the columns `bucket` and `key` is the shard's own."""
+    """Returns an SQL condition that excludes the sibling shard's rows after a split.
+
+    The table must have the columns `bucket` and `key`.
+    """
     return "TRUE" if read_trim_bounds(reader) is None else OWN.format(bucket="bucket", key="key")
 
 
@@ -87,7 +90,7 @@ def scan_range(reader: Reader, bucket: str, prefix: bytes, after: bytes, delimit
 
 
 def require_trimmed(reader: Reader) -> None:
-    """Raises Busy TRIMMING while the shard has rows of its sibling."""
+    """Raises Busy TRIMMING if the shard has not yet deleted its sibling's rows after a split."""
     if read_trim_bounds(reader) is not None:
         raise Busy(TRIMMING, "the shard was split a moment ago, and still trims", hint="see `dwctl job list`")
 

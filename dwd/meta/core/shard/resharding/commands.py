@@ -8,7 +8,7 @@ from dwd.meta.core.query import ShardQuery
 from dwd.meta.core.shard.rows import PlacedBlock
 
 NAMES_MAX = 1_000
-"""The most block names in one command or query."""
+"""The most block IDs in one command or query."""
 KEY_ELSEWHERE = "meta.key_elsewhere"
 """The Conflict code for a command with two keys, if a split has since moved one to another shard."""
 
@@ -55,7 +55,8 @@ class EndClaims:
 class ForgetNames:
     """Deletes this shard's unused references to blocks that other shards own.
 
-    The owners have already released these blocks (EndClaims), or another shard that uses the blocks will arrange that.
+    It is sent once the owning shards have released these blocks (EndClaims). It is also sent if a third shard still
+    uses the blocks, because that shard will have them released later.
     """
 
     names: tuple[BlockId, ...]
@@ -126,14 +127,20 @@ class ForeignNames:
 
 @frozen
 class ListUnusedNames(ShardQuery[ForeignNames]):
-    """Asks for a page of the unused references to other shards' blocks. It is empty while a split is trimmed."""
+    """Asks for a page of this shard's unused references to blocks that other shards own.
+
+    The answer is empty while the shard is still deleting its sibling's rows after a split.
+    """
 
     after: BlockId
 
 
 @frozen
 class FindUsedNames(ShardQuery[ForeignNames]):
-    """Asks which of these blocks of other shards this shard still references. Raises Busy meta.shard_trimming."""
+    """Asks which of the given blocks, all owned by other shards, are still referenced by this shard.
+
+    Raises Busy meta.shard_trimming.
+    """
 
     names: tuple[BlockId, ...]
 

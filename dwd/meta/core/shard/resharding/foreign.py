@@ -1,12 +1,14 @@
 """Lets objects keep sharing blocks after a split has put their keys in different shards.
 
-A block belongs to the shard that owns the key recorded in its fragment headers. So do the members of a bundle. Only
-this owner repairs and garbage collects the block. Any other shard counts its references to the block in a row called a
-*foreign name*. The owner holds a single reference, called a *claim*, on behalf of all other shards. A block that only a
-backup's changelog references needs no claim, because the owner has that changelog too.
+A block belongs to the shard that owns the key recorded in its fragment headers. If the block is a bundle, its members
+belong to that shard too. Only the owning shard repairs and garbage collects the block.
 
-Invariant: only a split makes a shard use a foreign name. So once no open shard uses a foreign name, none ever will, and
-the claim may end (`dwd.cluster.sharding.claims`).
+Any other shard counts its references to the block in a row called a *foreign name*. The owner holds a single reference,
+called a *claim*, on behalf of all other shards. A block that only a backup's changelog references needs no claim,
+because the owner has that changelog too.
+
+Invariant: only a split makes a shard start referencing another shard's block. So once no other open shard references a
+block, none ever will, and the owner may drop its claim (`dwd.cluster.sharding.claims`).
 """
 
 from __future__ import annotations
