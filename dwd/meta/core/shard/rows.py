@@ -12,7 +12,10 @@ from dwd.base.versions import CURRENT, UNLOCKED, Lock
 
 @frozen
 class OwnedBlock:
-    """A block and the owner recorded with its fragments. That is the key that first stored it, even after a copy."""
+    """A block with its owner, the bucket and key that are recorded in its fragments.
+
+    The owner is the object that first stored the block. Copying the object does not change it.
+    """
 
     stored: StoredBlock
     bucket: str
@@ -39,11 +42,11 @@ class ObjectRow:
     inline_bytes: int
     """Length of the encrypted inline bytes; -1 when there are none."""
     sealing: bytes = field(default=b"", repr=False)
-    """The key envelope, with the wrapped key. It is opaque here."""
+    """The envelope that holds the object's wrapped encryption key. The shard does not interpret it."""
     version: int = CURRENT
     """The version ID: a stamp or NULL_VERSION. It is CURRENT if the query asked for no version."""
     marker: bool = False
-    """It is a delete marker, and has no bytes."""
+    """Whether this version is a delete marker, which has no data."""
     latest: bool = False
     """In a version listing, whether this is the key's newest version."""
     lock: Lock = UNLOCKED
@@ -108,7 +111,7 @@ class PlacedBlock:
     length: int = 0
     """The extent's plaintext length. A value of 0 means the whole block."""
     member: BundleMember | None = None
-    """If `owned` is a bundle (a block shared by small objects), the byte range that serves as this extent's block."""
+    """The location of the object's bytes inside `owned`, if that block is shared by several small objects."""
     foreign: bool = False
     """Whether another shard owns the block. If so, `owned` has only the block's ID, owner key and length.
 
@@ -117,7 +120,10 @@ class PlacedBlock:
 
     @property
     def content(self) -> StoredBlock | BundleMember:
-        """Returns the member, or else the block. Take the length, checksum and packing from this, not from `owned`."""
+        """The object's own part of a shared block, or else the whole block.
+
+        Read the length, checksum and packing from this property, not from `owned`.
+        """
         return self.member or self.owned.stored
 
     @property
@@ -130,7 +136,8 @@ class PlacedBlock:
 class Change:
     """One item of the change feed: the state that a key or version reached at log index `changed`.
 
-    `stamp` is when it was written, and metadata changes keep it. A delete marker is `deleted` and has a `version`.
+    `stamp` is the time of the write. Editing the metadata does not update it. For a delete marker, both `deleted` and
+    `version` are set.
     """
 
     changed: LogIndex
@@ -155,12 +162,12 @@ class Usage:
     packed: int = 0
     """The plaintext bytes stored in blocks, counting shared blocks once."""
     stored: int = 0
-    """The same bytes after compression and encryption, but before erasure coding or replication."""
+    """The size of the blocks after compression and encryption, but before erasure coding or replication."""
 
 
 @frozen
 class Room:
-    """A bucket's quota in this shard: the most it may hold after the command, including all versions."""
+    """The quota that a write must respect: the most that the bucket may hold in this shard, counting all versions."""
 
     bytes: int
     objects: int
@@ -168,7 +175,7 @@ class Room:
 
 @frozen
 class EpochUse:
-    """How many blocks, live or waiting for collection, still name a layout."""
+    """The number of blocks that still refer to a layout, including those that await garbage collection."""
 
     epoch: LayoutEpoch
     blocks: int

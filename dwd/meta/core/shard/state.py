@@ -1,7 +1,7 @@
 """State shared by a shard's commands: the transaction, the batch's counters, and bucket epochs.
 
 Counts (usage per bucket, blocks per layout, totals) are summed up in memory and written once a batch. A row whose
-counts are all zero does not exist, so the tables depend on the entries alone, not on how they were cut into batches.
+counts are all zero is deleted, so the tables depend only on the log entries, and not on how those were batched.
 """
 
 from __future__ import annotations
@@ -64,7 +64,10 @@ class Shard:
     def add_usage(
         self, bucket: str, *, objects: int = 0, size: int = 0, uploads: int = 0, packed: int = 0, stored: int = 0
     ) -> None:
-        """Adjusts a bucket's usage. `packed` is plaintext in blocks, and `stored` its compressed, encrypted size."""
+        """Adds these amounts to a bucket's usage counters.
+
+        `packed` is the plaintext size of the data in blocks. `stored` is its size after compression and encryption.
+        """
         counts = self._usage.setdefault(bucket, [0, 0, 0, 0, 0])
         counts[0] += objects
         counts[1] += size
@@ -156,7 +159,7 @@ class Shard:
         return self._bounds
 
     def is_trimming(self) -> bool:
-        """Returns whether the shard still has rows of its sibling."""
+        """Returns whether the shard still has to delete rows that a split gave to its sibling."""
         if self._trims is None:
             self._trims = bounds.read_trim_bounds(self.tx) is not None
         return self._trims
@@ -249,7 +252,10 @@ class Shard:
         return self._strong_buckets
 
     def admit(self, bucket: str, key: bytes, epoch: int) -> None:
-        """Checks that a local write is allowed. Raises Unavailable geo.region_closed, or like `check_key_writable`."""
+        """Checks that this region may write the key.
+
+        Raises Unavailable geo.region_closed if the region refuses writes, and the errors of `check_key_writable`.
+        """
         if self._refusal is None:
             row = self.tx.row("SELECT refusal FROM write_gate") if schema.is_supported(self.tx) else None
             self._refusal = "" if row is None else row[0]
@@ -258,7 +264,10 @@ class Shard:
         self.check_key_writable(bucket, key, epoch)
 
     def check_key_writable(self, bucket: str, key: bytes, epoch: int) -> None:
-        """Raises unless a proposer that read the bucket at `epoch` may change the key.
+        """Checks that the key is valid and belongs to this shard, and that its bucket accepts writes.
+
+        `epoch` is the bucket's epoch as the proposer read it. Raises InvalidArgument for a bad key or bucket name,
+        Conflict for a stale epoch or another shard's key, and Busy while the bucket is being deleted.
 
         Unlike `admit`, it does not check that the region accepts writes. Use it for a version that already exists in
         another region or storage class.
@@ -292,7 +301,7 @@ def check_metadata(*, size: int, etag: str, headers: bytes, checksum: str) -> No
 
 
 def check_key_envelope(sealing: bytes, salt: bytes = b"") -> None:
-    """Checks the bounds of an object's key envelope."""
+    """Raises InvalidArgument if an object's encryption key envelope or a part's salt is too long."""
     if len(sealing) > SEALING_BYTES_MAX or len(salt) > SALT_BYTES_MAX:
         raise InvalidArgument("meta.sealing_length", "what says how bytes are sealed is too long")
 

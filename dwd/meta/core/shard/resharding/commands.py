@@ -29,7 +29,7 @@ class CloseShard:
 
 @frozen
 class CallOff:
-    """Cancels a resharding. The first parent then rejects its CloseShard, however late that arrives."""
+    """Cancels a split or merge. The first parent shard then rejects the matching CloseShard, even a delayed one."""
 
     resharding: int
 

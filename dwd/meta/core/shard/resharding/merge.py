@@ -1,4 +1,6 @@
-"""Merges copies of two closed shards. Call `prepare_parents` on both, and then `merge_right_parent` on the left copy.
+"""Merges the databases of two closed shards (the parents) into the database of one child shard.
+
+It works on copies. Call `prepare_parents` on both, and then `merge_right_parent` on the left copy.
 
 Invariant: every replica must get the same result, so new numbers are always assigned in primary key order.
 """
@@ -45,7 +47,10 @@ COMBINED = {
 }
 """Tables in which both parents may have the same primary key, each with its ON CONFLICT action."""
 EMPTIED = ("closing", "trimming", "drains", "vigils", "touches")
-"""Tables that start empty in the child. A running restore must therefore start again."""
+"""Tables that start empty in the merged shard.
+
+They include the change trackers of restores, so a running restore must start again.
+"""
 BY_HAND = (
     *("bounds", "sessions", "answered", "migrations"),
     *(*merge_followers.TABLES, *merge_changelog.TABLES, *merge_outbox.TABLES),
@@ -91,10 +96,12 @@ def prepare_parents(left: Tx, right: Tx, at: At) -> None:
 
 
 def merge_right_parent(tx: Tx, bounds: Bounds, cut: bytes, at: At) -> LogIndex:
-    """Copies the right parent, attached as `other`, into the left. `at` is later than both parents' last log entries.
+    """Copies the right parent's rows into the left parent's database, where the right one is attached as `other`.
 
-    Returns the child's first log index. Inline data uses log indexes as IDs, so renumbering that data uses up some
-    indexes.
+    `at` must be later than both parents' last log entries.
+
+    Returns the child's first log index. It is higher than `at.index`, because inline data uses log indexes as IDs, and
+    the right parent's inline data gets new IDs.
     """
     index = _renumber_inline(tx, at.index)
     merge_followers.merge_tables(
@@ -135,12 +142,13 @@ def _renumber_inline(tx: Tx, after: LogIndex) -> LogIndex:
 
 
 def _take_back(shard: Shard, bounds: Bounds) -> None:
-    """Turns cross-shard references (foreign names) into ordinary references, for blocks that are now local.
+    """Turns cross-shard references into ordinary references, for blocks that the merged shard now owns.
 
-    The foreign name rows remain with a count of 0, so that the references held for them (claims) get released.
+    The cross-shard rows remain with a count of 0. That later causes the release of the extra reference (claim) that the
+    owner held for other shards.
 
-    A block that only the changelog references has no claim. Its reference stays foreign if the block's owner has
-    already trimmed that part of the changelog.
+    A block that only the changelog references has no claim. Its reference stays a cross-shard one if the block's owner
+    has already trimmed that part of the changelog.
     """
     tx = shard.tx
     has_history = tx.row("SELECT 1 FROM history WHERE bucket IS NULL") is not None

@@ -1,10 +1,11 @@
 """Merges the changelogs of two shards, and the holds that retain them for backups, into the child shard.
 
-The left parent is `main`, the right one `other`. All rows that own data are kept, because each counts as a reference. A
-hold gets the sum of both parents' size limits, because it gets both backlogs.
+The left parent's database is `main`, and the right parent's is `other`. Every changelog row that owns a deleted
+version's data is kept, because it counts as a reference to that data. A merged hold gets the sum of both parents' size
+limits, because it retains the changes of both.
 
-Hazard: a merged hold continues from the later `since` of its parents. So no shard may trim its changelog beyond the
-time up to which all shards have been backed up.
+Hazard: a merged hold starts at the later of its two parents' start times (`since`). So no shard may trim its changelog
+beyond the time up to which all shards have been backed up.
 """
 
 from __future__ import annotations
@@ -29,9 +30,9 @@ VALUES (?1, ?2, ?3, ?4, (SELECT coalesce(sum(weight), 0) FROM main.history WHERE
 
 
 def merge_tables(tx: Tx, left: Bounds, right: Bounds) -> None:
-    """Writes the child's rows of TABLES into `main`.
+    """Merges both parents' changelogs and holds into the database `main`.
 
-    A backup hold is marked broken if a parent that has keys in its scope lacks some of its changes.
+    A hold is marked broken if its changes are incomplete in any parent whose key range it covers.
     """
     parents = dict(zip(_SIDES, (left, right), strict=True))
     for side in _SIDES:  # what a split has left of a sibling's changes

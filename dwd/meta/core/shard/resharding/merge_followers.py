@@ -1,6 +1,6 @@
 """Merges two shards' replication cursors, webhook cursors and federation config state into the child shard.
 
-Each reader resumes from its earlier position in the two parents. So it may get a change twice, but never misses one.
+A reader has a cursor in each parent, and resumes from the older one. So it may get a change twice, but never misses it.
 The left parent is `main`, the right one `other`. This step runs before the objects and replication entries are merged.
 """
 
@@ -29,7 +29,10 @@ FROM other.decisions WHERE bucket = ?1
 
 
 def merge_tables(tx: Tx, left: Bounds, right: Bounds, at: At) -> None:
-    """Writes the child's rows of TABLES into `main`. `at` is the child's first log index and timestamp."""
+    """Merges both parents' replication state and cursors into the database `main`.
+
+    `at` is the child's first log index and timestamp.
+    """
     for (bucket,) in list(tx.rows("SELECT bucket FROM main.shares UNION SELECT bucket FROM other.shares")):
         _merge_bucket_replication(
             tx, bucket, [side for side, span in zip(_SIDES, (left, right), strict=True) if span.overlaps_bucket(bucket)]

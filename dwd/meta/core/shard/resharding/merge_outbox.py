@@ -23,7 +23,10 @@ ON CONFLICT DO UPDATE SET events = events + excluded.events, bytes = bytes + exc
 
 
 def merge_tables(tx: Tx, cut: bytes, at: At) -> None:
-    """Writes the child's rows of TABLES into `main`. `at` is the child's first log index and timestamp."""
+    """Merges both parents' notification rules and queued events into the database `main`.
+
+    `at` is the child's first log index and timestamp.
+    """
     if not schema.exists(tx):
         return
     bucket = cut.partition(b"\0")[0].decode()

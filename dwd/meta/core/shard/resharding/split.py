@@ -24,16 +24,21 @@ UPDATE buckets SET
 WHERE bucket = ?1
 """
 _BY_BUCKET = {"shares": "own != 0", "feeds": "TRUE", "cursors": "TRUE"}
-"""Per-bucket tables, each with the condition for deleting the rows of buckets outside the child's range.
+"""The per-bucket tables from which a split deletes the rows of buckets outside the child's key range.
 
-Both children keep the rows of the bucket that is split, and resume from them. A bucket whose replication state is
-partly deleted keeps its `shares` row until that deletion ends. The reason is that its Merkle leaves no longer match the
-entries that the trim subtracts.
+Each table maps to an extra SQL condition that a row must meet to be deleted. Both children keep the rows of the bucket
+that contains the split point, and resume from them.
+
+If a bucket's replication state is partly deleted, its `shares` row stays until that deletion ends. The reason is that
+its Merkle leaves no longer match the entries that the trim subtracts from them.
 """
 
 
 def become_child(tx: Tx, bounds: Bounds, cut: bytes) -> None:
-    """Narrows the shard to `bounds` and starts trimming. `cut` is the split point, one of the two bounds."""
+    """Narrows the shard's key range to `bounds`, and schedules the deletion of the rows outside that range.
+
+    `cut` is the split point, which is either the start or the end of `bounds`.
+    """
     tx.run("DELETE FROM closing")
     tx.run("UPDATE bounds SET start = ?, end = ?", bounds)
     tx.run(

@@ -35,7 +35,10 @@ _OWN_IN_ERA = OWN.format(bucket="(SELECT bucket FROM pacts WHERE pacts.era = wal
 _CURSOR = ("after_1", "after_2", "after_3", "after_4")
 
 Remove = Callable[[Shard, Row, At], int]
-"""A hook that gets a row's primary key and columns before its deletion. Returns the extra rows it touched."""
+"""A hook that runs before a row is deleted.
+
+It gets the row's primary key and selected columns, and returns how many other rows it touched.
+"""
 
 
 def _do_nothing(_shard: Shard, _row: Row, _at: At) -> int:
@@ -44,7 +47,7 @@ def _do_nothing(_shard: Shard, _row: Row, _at: At) -> int:
 
 @frozen(kw_only=False)
 class _Ends:
-    """Trims a table that is sorted by (bucket, key), so the sibling's rows are at its ends."""
+    """Deletes the sibling's rows from a table that is sorted by (bucket, key). They lie at the table's start or end."""
 
     table: LiteralString
     primary_key: LiteralString
@@ -69,7 +72,10 @@ class _Ends:
 
 @frozen(kw_only=False)
 class _Walk:
-    """Trims a table by scanning all its rows. If `deletes` is False, `remove` must handle the row itself."""
+    """Deletes the sibling's rows from a table by scanning the whole table.
+
+    If `deletes` is False, the `remove` hook is responsible for deleting each row.
+    """
 
     table: LiteralString
     primary_key: LiteralString
@@ -108,7 +114,7 @@ class _Walk:
 
 
 class _Claims:
-    """The trim stage that finishes the queued work of marking large objects' blocks as used by the sibling."""
+    """A trim stage that runs the cleanup queue until the blocks of the sibling's large objects are marked as in use."""
 
     def step(self, shard: Shard, budget: int, at: At) -> tuple[int, bool]:
         if shard.tx.row("SELECT 1 FROM drains WHERE kind = ?", (drain.DrainKind.CLAIM,)) is None:
@@ -188,7 +194,7 @@ def _trim_claim(shard: Shard, row: Row, at: At) -> int:
 
 
 def _trim_block(shard: Shard, row: Row, _at: At) -> int:
-    """Replaces the row of a sibling's block that this shard still uses with cross-shard references."""
+    """Replaces a block's row with cross-shard references. The sibling owns the block, but this shard still uses it."""
     name = row[2]
     inside = [member for (member,) in shard.tx.rows("SELECT name FROM members WHERE bundle = ?", (name,))]
     for used_name in inside or [name]:

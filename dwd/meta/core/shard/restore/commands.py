@@ -1,4 +1,8 @@
-"""The commands and the query of a restore. All but CloseVigil and InspectVersions need the job's change tracker."""
+"""The commands and the query for restoring versions from a backup.
+
+A restore job first opens a change tracker (OpenVigil), which records what clients change meanwhile. The commands that
+restore data fail without that tracker. CloseVigil and InspectVersions do not need it.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,9 @@ PLACEMENTS_MAX = 256
 
 @frozen
 class OpenVigil:
-    """Starts tracking the versions that change during a restore, except through the restore itself. It is idempotent.
+    """Starts recording which versions change while a restore runs. It is idempotent.
+
+    The restore's own writes are not recorded.
 
     It covers the keys under `prefix` in `bucket`. An empty `bucket` means all buckets.
     """
@@ -33,14 +39,20 @@ class OpenVigil:
 
 @frozen
 class CloseVigil:
-    """Closes a change tracker, and deletes a batch of closed trackers' rows. Receipt.more is set if some may remain."""
+    """Stops tracking changes for a restore job, and deletes a batch of the changes that closed trackers recorded.
+
+    Receipt.more is set if more rows may remain.
+    """
 
     job: JobId
 
 
 @frozen
 class StageSaved:
-    """Appends a block to a large restored version. `piece.dot` comes from `staging_dot`. Fails like StageRemote."""
+    """Stages one block of a large version that is being restored.
+
+    `piece.dot` must come from `staging_dot`. The command fails with the same errors as StageRemote.
+    """
 
     job: JobId
     piece: StageRemote
@@ -84,7 +96,10 @@ class PlaceVersions:
 
 @frozen
 class SoughtVersion:
-    """A version to look up, or LATEST. If it is missing, the key's version with the stamp `modified` is used."""
+    """Identifies a version to look up. The version ID in `slot` may be LATEST.
+
+    If no version has that ID, the lookup falls back to the key's version with the timestamp `modified`.
+    """
 
     slot: Slot
     modified: int = 0
@@ -107,7 +122,10 @@ class InspectedVersion:
 
 @frozen
 class InspectionAnswer:
-    """Results for as many of the requested versions as fit in a page. `watching` means that the job has a tracker."""
+    """The results for as many of the requested versions as fit in a page.
+
+    `watching` says whether the shard is tracking changes for the restore job.
+    """
 
     found: tuple[InspectedVersion, ...]
     watching: bool
@@ -123,7 +141,7 @@ class InspectVersions(ShardQuery[InspectionAnswer]):
     sought: tuple[SoughtVersion, ...]
     whole: bool = False
     count_up_to: int = 0
-    """If positive, asks for the number of changed versions (`noted`), counted up to this limit."""
+    """If positive, the answer's `noted` field counts the versions changed during the restore, up to this limit."""
 
 
 PlacingCommand = OpenVigil | CloseVigil | StageSaved | PlaceVersions

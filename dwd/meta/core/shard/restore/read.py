@@ -1,4 +1,4 @@
-"""Reports what a shard currently stores in the slots that a restore will write."""
+"""Reports the current state of the object versions that a restore is about to write."""
 
 from __future__ import annotations
 

@@ -16,7 +16,7 @@ from dwd.meta.core.tx import INTEGER_MAX, Reader, Row, Tx, has_table, has_versio
 VERSION = 13
 FORGOTTEN_AT_ONCE = 1_000
 DELETIONS_ONLY = 1 << 40
-"""Trackers with an ID from this number on record only deletions, and outlive jobs. They need version 19."""
+"""The lowest ID of the special trackers that record only deletions. They outlive jobs, and need version 19."""
 _KEY = "job, bucket, key, name"
 
 
@@ -56,7 +56,10 @@ class ChangeTrackers:
         self._known = None
 
     def close(self, jobs: Iterable[int], *, below: int = 0) -> None:
-        """Ends the trackers of these jobs, and of all jobs `below`. Their rows stay until `delete_closed_rows`."""
+        """Stops tracking changes for these jobs, and for all jobs with an ID less than `below`.
+
+        The changes that were recorded stay until `delete_closed_rows` deletes them.
+        """
         if self._load_trackers():
             self._tx.run("DELETE FROM vigils WHERE job < ?", (below,))
             self._tx.run_many("DELETE FROM vigils WHERE job = ?", [(job,) for job in jobs])

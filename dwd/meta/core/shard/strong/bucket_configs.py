@@ -20,7 +20,10 @@ _FOLLOW = "INSERT INTO pacts VALUES (?, ?, ?, ?, ?, 0, 0, 0, 0) ON CONFLICT (era
 
 
 def update_configs(shard: Shard, command: SetWriteGate) -> None:
-    """Adopts the bucket configs of a federation config, unless the shard has that revision or a later one."""
+    """Stores the strong-bucket configs that come with a new revision of the federation config.
+
+    It does nothing if the shard already has that revision or a later one.
+    """
     if shard.tx.row("SELECT 1 FROM write_gate WHERE revision >= ?", (command.revision,)):
         return
     if not all(0 < region <= REGION_ID_MAX for pact in command.pacts for region in pact.holders):
@@ -32,7 +35,10 @@ def update_configs(shard: Shard, command: SetWriteGate) -> None:
 
 
 def require(reader: Reader, bucket: str, era: int) -> Pact:
-    """Returns the bucket's config without its witnesses. Raises Unavailable geo.strong_changing."""
+    """Returns the strong bucket's config with the epoch `era`. The list of witness regions is not filled in.
+
+    Raises Unavailable geo.strong_changing if the shard lacks that config, or if it has ended.
+    """
     row = reader.row("SELECT identity, holders, state FROM pacts WHERE era = ? AND bucket = ?", (era, bucket))
     if row is None or row[2] is None:
         raise strong_changing_error(bucket)
