@@ -123,7 +123,7 @@ def share_part(shard: Shard, command: SharePart, at: At) -> Receipt:
 
 
 def _read_source_extents(shard: Shard, command: SharePart) -> list[extents.Extent]:
-    """Returns the extents of the source, cut to the range. Raises Conflict, InvalidArgument."""
+    """Returns the extents that cover the copied range of the source object. Raises Conflict or InvalidArgument."""
     shard.require_own(command.bucket, command.source_key.encode())
     first, end = command.offset, command.offset + command.size
     query = GetObject(

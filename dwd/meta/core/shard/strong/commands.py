@@ -20,7 +20,9 @@ COUNT_VOTES_VERSION = 19
 
 @frozen
 class CastVote:
-    """A Paxos prepare, or an accept if `decree` is set. `draft` is the write that the proposer wants decided.
+    """Asks the shard for a Paxos vote on a key: a prepare request, or an accept request if `decree` is set.
+
+    `draft` identifies the pending write that the proposer wants decided.
 
     Receipt.existed says whether the vote was granted, and Receipt.count is the highest promise. Fails with Unavailable
     geo.clock_ahead if the draft is from the future, or geo.strong_changing if the bucket's config is closing.
@@ -59,7 +61,10 @@ class DropDraft:
 
 @frozen
 class ClearNews:
-    """Records that `region` has applied these ballots or later ones, so it need not be told of them."""
+    """Records that `region` has applied the listed Paxos ballots, or later ones for the same keys.
+
+    The shard then deletes its pending notices of those ballots for that region.
+    """
 
     bucket: str
     era: int
@@ -79,7 +84,7 @@ class AdoptVotes:
 
 @frozen
 class MarkPact:
-    """Sets a coordination flag (`PactMark`) of a strong bucket to this command's log index."""
+    """Sets a coordination flag (`PactMark`) of a strong bucket. The flag stores this command's log index."""
 
     bucket: str
     era: int
@@ -88,7 +93,7 @@ class MarkPact:
 
 @frozen
 class SweepPacts:
-    """Deletes a batch of the rows of strong-bucket configs that have ended."""
+    """Deletes a batch of the Paxos state that remains after a strong bucket's config has ended."""
 
 
 @frozen
@@ -118,7 +123,10 @@ class ListVotes(ShardQuery[VotesPage]):
 
 @frozen
 class UnusedVotesPage:
-    """A count of votes for keys without an object. Continue after `last`, which is empty at the end of the shard."""
+    """The number of keys in one page that have Paxos state but no object.
+
+    To continue, pass `last` as the query's `after`. It is empty at the end of the shard.
+    """
 
     rows: int
     last: str
@@ -126,7 +134,10 @@ class UnusedVotesPage:
 
 @frozen
 class CountUnusedVotes(ShardQuery[UnusedVotesPage]):
-    """Asks how many of the next COUNTED_VOTES_MAX votes are for keys without an object. Needs COUNT_VOTES_VERSION."""
+    """Scans the Paxos state of up to COUNTED_VOTES_MAX keys, and counts the keys that have no object.
+
+    Needs COUNT_VOTES_VERSION.
+    """
 
     bucket: str
     era: int
@@ -143,7 +154,11 @@ class GetPactMarks(ShardQuery[PactMarks]):
 
 @frozen
 class Footing:
-    """A proposer's starting state: the locally visible object as a Paxos value, and the log index of its row."""
+    """The local state of a key, which a Paxos proposer reads before it proposes a write.
+
+    `shown` is the object that is visible in this region, expressed as a Paxos value. `changed` is the log index at
+    which its row last changed.
+    """
 
     shown: Decree
     changed: int
@@ -155,7 +170,7 @@ class Footing:
 
 @frozen
 class GetFooting(ShardQuery[Footing]):
-    """Asks for a proposer's starting state for a key and one of its drafts."""
+    """Asks for the local state that a Paxos proposer needs about a key, and about its pending write `draft`."""
 
     bucket: str
     key: str
@@ -165,7 +180,7 @@ class GetFooting(ShardQuery[Footing]):
 
 @frozen
 class NewsPage:
-    """Up to NEWS_MAX accepted ballots in key order. More may follow a full page."""
+    """A page of keys, each with a ballot accepted for it, in key order. If it has NEWS_MAX, there may be more."""
 
     news: tuple[KeyNews, ...]
 

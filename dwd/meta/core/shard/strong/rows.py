@@ -27,7 +27,7 @@ class Fate(IntEnum):
 
 @frozen
 class DraftVerdict:
-    """The outcome of one draft, which its dot identifies."""
+    """The outcome of one write that awaited a Paxos decision. `draft` is the write's ID."""
 
     draft: Stamp
     fate: Fate
@@ -45,11 +45,14 @@ class Decree:
     etag: str | None = None
     """The object's ETag, or None if the key has no object."""
     draft: Stamp = NO_DOT
-    """The write that produced this state. NO_DOT means that the key is unchanged since the bucket became strong."""
+    """The ID of the write that produced this state, or NO_DOT if there was none since the bucket became strong."""
     verdicts: tuple[DraftVerdict, ...] = ()
     """The outcomes of the last VERDICTS_MAX drafts, oldest first."""
     floor: Stamp = NO_DOT
-    """The highest draft whose outcome was dropped from `verdicts`. Drafts up to it can no longer be decided."""
+    """The highest write ID whose outcome has been dropped from `verdicts`.
+
+    A pending write with this ID or a lower one can no longer be decided.
+    """
 
     def outcome_of(self, draft: int) -> Fate | None:
         """Returns the draft's outcome, or None if it is undecided or no longer recorded."""
@@ -84,7 +87,7 @@ class KeyNews:
 
 @frozen
 class OldDraft:
-    """A draft that has waited long for its outcome."""
+    """Identifies a write that has been waiting a long time for a Paxos decision."""
 
     bucket: str
     key: str
@@ -103,18 +106,18 @@ class PactMark(IntEnum):
     """A flag by which a region's nodes coordinate on a strong bucket. The bucket's first shard stores it."""
 
     DOUBTED = 0
-    """A node has started, and does not know whether the region has kept its votes."""
+    """Set by a node that has just started, and cannot tell whether the region has lost any Paxos votes."""
     VOUCHED = 1
-    """A running node confirms that the region has kept its votes."""
+    """Set by a running node to confirm that the region has lost no Paxos votes."""
     RECOUNT = 2
     """Another acceptor may have lost votes that this region's proposers are counting toward a majority."""
     FOUNDED = 3
-    """This data region has the objects from before the bucket became strong."""
+    """Set once this region has the objects that were written before the bucket became strongly consistent."""
 
 
 @frozen
 class PactMarks:
-    """The log index at which each mark was last set, or 0."""
+    """The log index at which each coordination flag (`PactMark`) was last set, or 0 if it never was."""
 
     doubted: int
     vouched: int

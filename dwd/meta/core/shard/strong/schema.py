@@ -1,4 +1,7 @@
-"""The tables of strong buckets: from version 12 of a shard on. `drafts` is made with the other tables of versions."""
+"""The tables for strongly consistent buckets. A shard has them from version 12 on.
+
+The table `drafts` is not defined here. It is created together with the other tables that store object versions.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""The acceptor of Paxos, for each key of a strong bucket.
+"""Implements the Paxos acceptor for each key of a strongly consistent bucket.
 
 Invariants:
-* a ballot is promised once. So no two proposers get a majority for the same one, even if they both choose it;
+* a ballot is promised once. So no two proposers get a majority for the same one, even if both pick that number;
 * an accepted ballot stays in the table `news` for each data region, until that region applies it or a later one.
 """
 
@@ -28,10 +28,10 @@ _ANNOUNCE = "INSERT OR REPLACE INTO news VALUES (?, ?, ?, ?)"
 _NUMBER_MAX = DRAFTED >> 2
 """The upper bound on write IDs (dots) and ballots. It leaves room, so that a higher number always exists."""
 _AHEAD_MS_MAX = 15 * 60_000
-"""How far a Paxos value's timestamps may be ahead of the clock. Such a value pushes forward the timestamps of all later
-writes to its bucket.
+"""The limit on how far a Paxos value's timestamps may be ahead of the local clock.
 
-The limit is generous, so that a region with a slow clock can still read.
+A limit is needed because a value from the future pushes forward the timestamps of all later writes to its bucket. It is
+generous, so that a region with a slow clock can still read.
 """
 
 
@@ -81,8 +81,8 @@ def apply_chosen_value(shard: Shard, command: EnactDecree, at: At) -> Receipt:
 def adopt(tx: Tx, command: AdoptVotes, at: At) -> None:
     """Merges another acceptor's votes into the local ones.
 
-    Each ballot that this region has not applied gets a notice in the table `news`. The other acceptors may already have
-    deleted their own notices of that ballot.
+    If this region has not applied an accepted ballot, a reminder to apply it is stored in the table `news`. That is
+    needed because the other acceptors may already have deleted their reminders.
     """
     pact = bucket_configs.require(tx, command.bucket, command.era)
     for entry in command.votes:
