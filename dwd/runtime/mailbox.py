@@ -16,9 +16,9 @@ T = TypeVar("T")
 T_contra = TypeVar("T_contra", contravariant=True)
 
 Turn = Callable[[T, Callable[[], T]], bool]
-"""`turn(first, more)` processes `first` and any items from `more`, and returns False to stop the worker.
+"""The function that a worker calls to process one batch, as `turn(first, more)`. It returns False to stop the worker.
 
-`more` raises `queue.Empty` when nothing is queued.
+`first` is the first item. Each call of `more` returns another item, or raises `queue.Empty` when nothing is queued.
 """
 
 

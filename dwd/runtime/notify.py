@@ -1,4 +1,4 @@
-"""Tells systemd what the daemon is doing: ready, stopping, alive. Silent when it was not started by systemd.
+"""Notifies systemd that the daemon is ready, stopping or alive. Does nothing unless systemd started the daemon.
 
 Source: sd_notify(3): datagrams of NAME=VALUE lines to the unix socket in NOTIFY_SOCKET ("@" opens an abstract name).
 """
@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 import structlog
 
 WATCHDOG_SHARE = 0.5
-"""systemd advises to ping at half the watchdog's interval."""
+"""The ping interval as a fraction of the watchdog's timeout. systemd recommends one half."""
 
 _log = structlog.get_logger("dwd.runtime")
 

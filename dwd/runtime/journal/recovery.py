@@ -1,11 +1,14 @@
 """Replays a journal after any kind of stop, and truncates an incomplete last write.
 
-Batch n+1 is written only after batch n is durable. Therefore:
-* a bad batch with a valid one after it, in its own segment or a later one, was durable once: CORRUPT;
-* a bad batch with nothing after it is either an unacknowledged torn write or bit rot in acknowledged data,
-  and the two look alike: TORN. It is truncated, although it may have been acknowledged;
-* numbers missing between two segments were durable once: CORRUPT;
-* if the next segment starts with the bad batch's sequence number, an earlier recovery has already discarded it.
+Batch n+1 is written only after batch n is durable. Recovery uses this order to classify damage.
+
+A bad batch is CORRUPT if a valid batch follows it in the same or a later segment, because it was once durable. Sequence
+numbers that are missing between two segments are CORRUPT for the same reason.
+
+A bad batch with nothing after it is TORN. It is either an unacknowledged torn write or bit rot in acknowledged data,
+and the two look alike. Recovery truncates the batch, although it may have been acknowledged.
+
+If the next segment starts with the bad batch's sequence number, an earlier recovery has already discarded the batch.
 """
 
 from __future__ import annotations

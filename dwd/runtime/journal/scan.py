@@ -41,8 +41,8 @@ class Gap:
     """A damaged range starting at `offset`, where batch `sequence` was expected.
 
     If the batch header is valid, `damaged` lists the corrupt frames and `sound` the intact ones with their payloads.
-    Otherwise `damaged` is None. `later` is the sequence number of the segment's next batch, if any. Padding always
-    counts as damaged, because it is no reason to keep a torn batch.
+    Otherwise `damaged` is None. `later` is the sequence number of the segment's next batch, if any. A padding frame is
+    always listed in `damaged`, because intact padding alone does not justify keeping a torn batch.
     """
 
     segment: int
@@ -70,7 +70,7 @@ class SegmentScan:
         offset: int = HEADER_BYTES,
         sequence_end: int | None = None,
     ) -> None:
-        """`sequence` is the expected number of the batch at `offset`, or None if unknown.
+        """Prepares a scan from `offset`. `sequence` is the expected number of the first batch, or None if unknown.
 
         Batches from `sequence_end` on are ignored, because an earlier recovery gave their numbers to the next segment.
         """

@@ -6,7 +6,7 @@ A segment is a header page and then batches, up to zeros or the end of the file.
     16 journal id (16) | 32 segment number u64 | 40 first sequence u64 | 48 zeros (4)
     52 crc32c u32 over bytes 0-51 and the content | 56 content, the user's | zeros up to HEADER_BYTES
 
-The header is durable, under a durable name, before the first batch is written. So a segment whose header does not
+The header and the file name are both durable before the first batch is written. So a segment whose header does not
 verify and that holds nothing else was being created during a power loss. One with content is damaged.
 """
 
@@ -36,7 +36,7 @@ HEADER_CONTENT_BYTES_MAX = HEADER_BYTES - _CONTENT_AT
 
 @frozen
 class SegmentHeader:
-    """Identity of one segment. `journal` is random, chosen once for all segments of one journal."""
+    """The header that identifies a segment. `journal` is a random ID that all segments of one journal share."""
 
     journal: bytes
     segment: int
@@ -45,7 +45,7 @@ class SegmentHeader:
 
 
 class SegmentPolicy(Protocol):
-    """The owner's settings and hooks for segments. The writer's thread calls them one at a time."""
+    """The segment settings and hooks that a journal's owner supplies. The writer's thread calls them one at a time."""
 
     @property
     def segment_bytes(self) -> int:
@@ -54,7 +54,7 @@ class SegmentPolicy(Protocol):
 
     @property
     def allocate_bytes(self) -> int:
-        """The preallocation step. Use `segment_bytes` to allocate the whole segment at once."""
+        """How many bytes of a segment are preallocated at a time. Return `segment_bytes` to allocate it all at once."""
         ...
 
     def path(self, segment: int) -> Path: ...

@@ -36,7 +36,7 @@ from dwd.runtime.mailbox import Mailbox, StartWorker, start_thread
 
 QUEUE_BYTES_MAX = 64 * MIB
 QUEUE_FRAMES_MAX = FRAMES_PER_BATCH_MAX - 1
-"""Leaves room for the padding frame."""
+"""The maximum number of queued frames. It is one below the limit of a batch, to leave room for the padding frame."""
 BATCH_TARGET_BYTES = 16 * MIB
 """The size at which no more submissions are added to a batch. It is also the size limit of a single submission."""
 
@@ -99,8 +99,9 @@ class GroupCommitWriter:
     async def append(self, frames: Sequence[Frame]) -> Sequence[Position]:
         """Appends the frames in order in one batch, and returns their payloads' positions once they are durable.
 
-        Cancelling the waiter does not take the frames back. Raises Busy, NoSpace (nothing was written, later
-        appends work once there is space, or descriptors), StorageFailed, InvalidArgument (too large).
+        The frames are written even if the caller is canceled. Raises Busy if the queue is full, InvalidArgument if the
+        frames are too large, or StorageFailed. Raises NoSpace if disk space or file descriptors run out. In that case
+        nothing was written, and appends succeed again once the shortage ends.
         """
         return await self.submit(frames)
 

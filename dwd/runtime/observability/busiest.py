@@ -28,8 +28,9 @@ LEAD_FACTOR, LEAD_REQUESTS = 1.25, 2.0
 
 
 class Busiest:
-    """Decides which values of the label `name` get their own series in counters and histograms. Owned by one event
-    loop.
+    """Decides which values of the label `name` get their own series in counters and histograms.
+
+    Use it from a single event loop.
     """
 
     def __init__(self, name: str) -> None:
@@ -63,7 +64,9 @@ class Busiest:
         return value in self._named or value in self._candidates
 
     def rerank_if_due(self, now: float) -> None:
-        """Replaces the least busy values with busier ones, if a review is due at this monotonic time."""
+        """Gives the series of the least busy values to busier ones, at most once per REVIEW_SECONDS. `now` is
+        monotonic.
+        """
         if self._review_at is not None and now < self._review_at:
             return
         self._review_at = now + REVIEW_SECONDS

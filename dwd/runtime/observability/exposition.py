@@ -33,7 +33,9 @@ class Form(Enum):
 def render(
     form: Form = Form.PROMETHEUS, *, gzip: bool = False, by_bucket: bool = True, also: Iterable[Instrument] = ()
 ) -> Work[list[bytes]]:
-    """Returns the text in pieces. Run it on the event loop, where gauges are read. Only OpenMetrics has exemplars.
+    """Renders all metrics as text, and returns the text in chunks. Only the OpenMetrics format includes exemplars.
+
+    Run it on the event loop, because gauges must be read there.
 
     Without `by_bucket`, the metrics that name buckets are left out. `also` lists extra, unregistered instruments.
     """

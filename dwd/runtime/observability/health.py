@@ -31,7 +31,7 @@ class CheckResult:
 
 @frozen
 class HealthReport:
-    """All checks of one probe, by name."""
+    """The results of all checks of one probe, sorted by name."""
 
     results: tuple[CheckResult, ...]
 

@@ -1,4 +1,4 @@
-"""Carries the metrics of other processes into the one that exports them.
+"""Transfers metrics from a node's other processes to the process that exports them.
 
 Counters and histograms travel as increments, so totals never fall when a process is replaced. Gauges cannot be summed
 in general: they get a label that names their process, and are removed when it exits.
@@ -29,14 +29,14 @@ class Increments:
 
 
 class IncrementTracker:
-    """Remembers what this process has already reported."""
+    """Computes how much this process's metrics have grown since it last reported them."""
 
     def __init__(self) -> None:
         self._sums: dict[str, dict[Key, float]] = {}
         self._distributions: dict[str, dict[Key, Distribution]] = {}
 
     def take(self) -> Increments:
-        """Returns what was recorded since the last call."""
+        """Returns the growth of counters and histograms since the last call, and the current gauge values."""
         increments = Increments()
         for metric in metrics.instruments():
             if isinstance(metric, Counter):

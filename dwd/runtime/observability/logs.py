@@ -69,9 +69,10 @@ class _TokenBucket:
 
 
 class LogBudget:
-    """A thread-safe rate limiter for logs.
+    """A thread-safe rate limiter for log output, measured in bytes.
 
-    A line is admitted before rendering and charged afterwards, so suppressing it is cheap.
+    Call `admit` before rendering a line, and `charge` with its size afterward. A suppressed line is then never
+    rendered.
     """
 
     def __init__(self, monotonic: Callable[[], float]) -> None:
@@ -94,6 +95,7 @@ class LogBudget:
             return left_out
 
     def charge(self, kind: Hashable, size: int) -> None:
+        """Deducts a logged line of `size` bytes from the budget of its kind."""
         with self._lock:
             self._get_bucket(kind).level -= size
 
@@ -199,7 +201,9 @@ def _redact_value(key: object, value: object, depth: int) -> object:
 
 
 class _LineWriter:
-    """Writes finished lines. A full disk or a closed pipe loses lines and counts them, and never stops the daemon."""
+    """Writes rendered log lines. If the disk is full or the pipe is closed, it drops and counts them instead of
+    raising.
+    """
 
     def __init__(self, stream: TextIO, name: str) -> None:
         self.name = name
@@ -287,9 +291,10 @@ def _build_console_renderer(*, colors: bool) -> list[Processor]:
 
 
 def _escape(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
-    """Escapes unprintable text. Fields are wrapped in a non-string, which the renderer escapes once with `repr`.
+    """Escapes unprintable characters in a log event.
 
-    Card numbers are masked first, because the digits of an escape would disguise one that follows it.
+    Ordinary fields are only wrapped in a UserString, so that the renderer escapes them exactly once, with `repr`. Card
+    numbers are masked first, because a number directly after the digits of an escape sequence would go undetected.
     """
     for name, value in event.items():
         if isinstance(value, str) and not value.isprintable():
