@@ -11,7 +11,7 @@ from dwd.base.errors import InvariantViolation
 PACE_FULL = 0.0
 """No pauses."""
 PACE_DEFAULT = 2.0
-"""Two seconds of rest for each second of work: background work takes a third of one core at most."""
+"""The default pace: two seconds of pause per second of work. Background work then uses at most a third of a core."""
 PACE_MAX = 1_000.0
 PAUSE_SECONDS_MAX = 30.0
 """The longest single pause that a `Pacer` returns, however long the work took."""

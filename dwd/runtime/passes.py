@@ -3,8 +3,8 @@
     NAME.json                  a `Pass`
     NAME.UNIX_MS-NUMBER.note   a finding made at that time, which the pass must check again later
 
-Losing or damaging a file only repeats work. Periods are in wall time, because uptime may never reach a day. So they
-schedule work, and never prove that it is safe.
+Losing or damaging a file only repeats work. Periods are in wall time, because uptime may never reach a day. They only
+schedule work: an elapsed period never proves that the work is safe to do.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from dwd.runtime.files import Files
 SAVE_SECONDS = 10.0
 """The interval at which progress is saved, and thus the most work that a restart repeats."""
 NOTES_MAX = 4_096
-"""A pass with this many pending notes pauses until some are removed."""
+"""The limit on a pass's notes, which are findings to recheck. At the limit, the pass pauses until some are removed."""
 KEPT_MS = 90 * DAY_MS
 """The retention of pass and note files. Older files belong to devices or shards that no longer exist."""
 _NOTE = re.compile(r"(.+)\.(\d+)-(\d+)\.note")
@@ -90,9 +90,10 @@ class Passes:
         return self._passes.get(name, Pass())
 
     async def resume(self, name: str, period_seconds: float = DAY_SECONDS, *, per_day: float = math.inf) -> Pass | None:
-        """Returns the pass to work on, or None if no work is due. A pass starts one period after the previous start.
+        """Resumes the unfinished pass or starts a new one, and returns its progress. Returns None if no work is due.
 
-        A pass that has averaged `per_day` items per day since its start pauses until the next day.
+        A new pass starts `period_seconds` after the previous one started. A pass that has averaged `per_day` items per
+        day since its start pauses until the next day.
         """
         current, now_ms = await self.read(name), self._clock.unix_ms()
         is_clock_back = current.began_ms > now_ms + HOUR_MS

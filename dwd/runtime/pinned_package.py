@@ -1,9 +1,9 @@
-"""Keeps a daemon on its own release when another one is installed over it.
+"""Keeps a running daemon on its original code when another release is installed over its files.
 
-A daemon imports much of its code at first use. So it holds a compressed copy of its package's other modules and data
-files in memory, and reads them from there. That also works when no file descriptor is left.
+A daemon imports much of its code at first use. It therefore holds a compressed copy of its data files and not yet
+imported modules in memory, and reads them from there. This also works when no file descriptor is left.
 
-Hazard: libraries are not copied. One that is first used after an installation is loaded in its new version.
+Hazard: libraries are not copied. A library that is first used after an installation is loaded in its new version.
 """
 
 from __future__ import annotations

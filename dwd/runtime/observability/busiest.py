@@ -20,9 +20,12 @@ CANDIDATES_MAX = 2_000
 REVIEW_SECONDS = 60.0
 """The interval at which the busiest values are chosen again and all weights are halved."""
 CHANGES_MAX = 20
-"""The most replacements per review. Each one creates new series in every metrics store."""
+"""The most label values that one ranking may replace. Each replacement creates new series in every metrics store."""
 ABSENT_SECONDS = 300.0
-"""Prometheus considers a series stale after this long."""
+"""How long an evicted label value must wait to get its own series again.
+
+Prometheus considers a series stale after this long.
+"""
 LEAD_FACTOR, LEAD_REQUESTS = 1.25, 2.0
 """How much busier a value must be to replace another value. The margin keeps similarly busy values from alternating."""
 

@@ -9,7 +9,7 @@ Invariants:
 * a metric holds at most `LABEL_SETS_MAX` label sets; further ones are counted under `{overflow="true"}`.
 
 Hazard: additions take no lock. CPython changes threads only at a call or a jump backwards, and `+=` on a number in a
-slot or a list has neither. An interpreter without the GIL would lose some.
+slot or a list has neither. An interpreter without the GIL would lose additions.
 """
 
 from __future__ import annotations
@@ -75,14 +75,14 @@ class Audience(Enum):
     OWNERS = "owners"
     """Whoever owns an application and its buckets."""
     AUDITORS = "auditors"
-    """Whoever answers for security and compliance."""
+    """The people responsible for security and compliance."""
     DEVELOPERS = "developers"
     """Whoever changes or tunes dwd."""
 
 
 @frozen
 class Declaration:
-    """What a metric means. `unit` is in UCUM: "s", "By", "1" or "{thing}"."""
+    """A metric's name, description, unit, labels and audience. `unit` is a UCUM code: "s", "By", "1" or "{thing}"."""
 
     name: str
     description: str
@@ -142,7 +142,7 @@ class Cumulative(Instrument, Generic[Cell]):
         self._empty: Callable[[], Cell] = empty
         self._cells: dict[Key, Cell] = {}
         self._as_written: dict[Key, Cell] = {}
-        """The same cells keyed by unsorted labels, so that recording needs no sort."""
+        """An index of the cells by labels in the order that callers passed them, so that recording needs no sort."""
 
     def remove_series(self, label: str, values: Set[str]) -> None:
         """Ends the series in which `label` has one of these values."""
@@ -176,7 +176,9 @@ class Counter(Cumulative[_Sum]):
         cell.total += amount
 
     def include_totals(self, totals: Callable[[], Reading]) -> None:
-        """Includes totals that are maintained elsewhere, such as in the kernel. `values` reads them on each call."""
+        """Sets a callback that supplies totals counted elsewhere, such as in the kernel. `values` adds them to its
+        result.
+        """
         self._followed = totals
 
     def values(self) -> dict[Key, float]:

@@ -1,7 +1,7 @@
 """Defines queries of the metrics history and their results. `dwd.features.metrics.promql` has the PromQL form.
 
-A query is answered in two steps. Each series that matches is read over the window that ends at each point in time.
-Then the series that agree in the labels of `by` are combined into one.
+A query is answered in two steps. First, each point of a matching series is computed from the window before it.
+Then series that have the same values for the labels in `by` are combined into one.
 
 Every series has the label `node`, which names the node that recorded it.
 """
@@ -29,7 +29,7 @@ PATTERN_BYTES_MAX = 64 * 1024
 SECONDS_MAX = 400 * 86_400
 
 Labels = tuple[tuple[str, str], ...]
-"""Names and values, sorted by name."""
+"""A series' labels as (name, value) pairs, sorted by name."""
 
 _LABEL = re.compile(r"[a-zA-Z_][a-zA-Z0-9_]{0,63}")
 
@@ -44,17 +44,20 @@ class Read(StrEnum):
     MAX = "max"
     """The greatest value of a gauge in the window."""
     MEAN = "mean"
-    """The mean of a gauge in the window, or of all that a histogram recorded in it."""
+    """The mean of a gauge over the window, or the mean of a histogram's observations in the window."""
     INCREASE = "increase"
     """What a counter gained in the window, or how many values a histogram recorded."""
     RATE = "rate"
     """The increase, per second of the window."""
     QUANTILE = "quantile"
-    """A quantile of all that a histogram recorded in the window."""
+    """A quantile of a histogram's observations in the window."""
 
 
 class Combine(StrEnum):
-    """The aggregation of a group's series. A histogram's mean and quantiles always pool the group's observations."""
+    """How the series of one group are combined into a single series.
+
+    This does not apply to a histogram's mean and quantiles, which are computed from all of the group's observations.
+    """
 
     SUM = "sum"
     MAX = "max"
@@ -129,7 +132,7 @@ class Span:
     """The time range and step of a query. The default is a single point, now. Raises InvalidArgument."""
 
     seconds: int = 0
-    """How far the first point lies before the last."""
+    """The length of the time range, from the first point to the last."""
     step_seconds: int = 0
     """The interval between points. 0 chooses an interval that gives at most 240 points."""
     end_unix_ms: int = 0
@@ -169,7 +172,7 @@ NOW = Span()
 
 @frozen
 class Series:
-    """One value for each point of the span. None is a gap: nothing was recorded there, which is not the same as 0."""
+    """One series of a query result, with a value per point in time. None means that nothing was recorded, unlike 0."""
 
     labels: Mapping[str, str]
     values: tuple[float | None, ...]
@@ -191,7 +194,7 @@ class Answer:
 
 
 class MetricHistory(Protocol):
-    """The history of all nodes of the cluster."""
+    """The interface for querying the metrics that all nodes of the cluster have recorded."""
 
     async def ask(self, queries: tuple[Query, ...], span: Span, deadline: float) -> Answer:
         """Runs all queries with one call to each node. `deadline` is a monotonic time.

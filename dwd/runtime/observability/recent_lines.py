@@ -1,7 +1,7 @@
-"""The newest lines of this process's log, kept in memory for support bundles.
+"""Keeps this process's newest log lines in memory, for support bundles.
 
-A daemon logs to standard error and cannot read that back. Warnings are kept apart, so that a flood of requests does
-not push them out. Gateway workers and device processes send theirs to the daemon with each heartbeat.
+A daemon logs to standard error, which it cannot read back. Warnings have their own buffer, so that a flood of request
+logs does not evict them. Gateway workers and device processes send their lines to the daemon with each heartbeat.
 """
 
 from __future__ import annotations

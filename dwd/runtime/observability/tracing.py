@@ -1,11 +1,11 @@
-"""Traces: a tree of spans for each request, of which the slow and the failed ones are kept.
+"""Records a trace, a tree of spans, for each request. The traces of slow and failed requests are kept.
 
-The node that answers the client holds the whole tree until the request ends, and decides alone. Other nodes send their
-spans back with their answers (`Recording`). So no trace is kept in part, and no clocks are compared.
+The node that answers the client holds the whole tree until the request ends, and it alone decides whether to keep it.
+Other nodes send their spans back with their replies (`Recording`). A trace is therefore kept or dropped as a whole, and
+the nodes' clocks are never compared.
 
-Invariants:
-* outside of a traced request `span` costs one look at a context variable;
-* a process records at most SPANS_MAX spans of one request, and none once the request has ended.
+Invariants: outside a traced request, `span` costs one read of a context variable. A process records at most SPANS_MAX
+spans of one request, and none once the request has ended.
 """
 
 from __future__ import annotations
@@ -124,7 +124,7 @@ def span(name: str, **attributes: Attribute) -> AbstractContextManager[Span | No
 
 
 def begin(name: str, **attributes: Attribute) -> Span | None:
-    """Begins a span that its caller ends, for work that no `with` block surrounds."""
+    """Starts a span for work that does not fit a `with` block. The caller must call `end` on it."""
     parent = _current.get()
     return None if parent is None else parent.start_child(name, **attributes)
 
@@ -136,7 +136,7 @@ def record_for_caller(clock: Clock, name: str, *, wanted: bool) -> AbstractConte
 
 @contextmanager
 def record_shared_span(name: str, parents: Iterable[Span | None]) -> Iterator[None]:
-    """Records a `with` block once, and shows it in the traces of all requests that wait for it."""
+    """Records one span for work that several requests wait for, and adds that span to each request's trace."""
     waiting = [parent for parent in parents if parent is not None and parent.trace.admit_span()]
     if not waiting:
         yield

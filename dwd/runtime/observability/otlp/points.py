@@ -1,4 +1,4 @@
-"""Puts all metrics into OpenTelemetry's data model."""
+"""Converts dwd's metrics to OpenTelemetry's data model."""
 
 from __future__ import annotations
 

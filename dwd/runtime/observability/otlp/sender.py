@@ -1,6 +1,6 @@
 """Exports telemetry on a separate thread, so that a hung collector delays no request.
 
-Invariant: at most QUEUE_BYTES_MAX of traces and one reading of the metrics wait. What cannot be sent is dropped.
+Invariant: at most QUEUE_BYTES_MAX of traces and one snapshot of the metrics are queued. Unsendable data is dropped.
 A collector may also reject data in a call that succeeds, so the exporters read its answer.
 Source: opentelemetry-proto, `ExportTracePartialSuccess` and `ExportMetricsPartialSuccess`.
 Hazard: the library does not expose the response, so a private method is overridden. A test detects its removal.
@@ -27,7 +27,7 @@ QUEUE_BYTES_MAX = 2 * MIB
 BATCH_BYTES = 64 * KIB
 """The size at which no more traces are added to an export batch. The last trace may exceed it."""
 EXPORT_SECONDS = 5.0
-"""One export may take this long, with all its attempts."""
+"""The timeout of one export, including its retries."""
 CLOSE_SECONDS = 2.0
 
 _log = structlog.get_logger("dwd.observability")
@@ -104,7 +104,9 @@ class Sender:
             pass
 
     def _send_next(self) -> bool:
-        """Waits for something to send and sends it. Returns False once the sender is closed and nothing waits."""
+        """Waits for queued telemetry and exports one batch. Returns False once the sender is closed and the queue is
+        empty.
+        """
         with self._changed:
             self._changed.wait_for(lambda: self._traces or self._metrics or self._closing)
             batch, size = [], 0

@@ -87,7 +87,7 @@ def _unpack_span_tree(packed: Any, position: _SpanPosition) -> Iterator[Readable
 
 
 def _decode_remote_spans(encoded: str, position: _SpanPosition, asked_ns: int, answered_ns: int) -> list[ReadableSpan]:
-    """Decodes another process's spans. Returns an empty list if they are unreadable, as a newer node's may be."""
+    """Decodes another process's spans. Returns an empty list on failure, since a newer node may use another format."""
     try:
         packed = json.loads(encoded)
         transit_ns = max(0, answered_ns - asked_ns - int(packed[2]) * 1_000)
