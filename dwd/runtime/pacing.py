@@ -36,7 +36,7 @@ class TokenBucket:
         self._filled_at = clock.monotonic()
 
     def take(self, units: float) -> float:
-        """Takes the units and returns 0.0, or returns the seconds to wait before retrying."""
+        """Tries to consume `units` tokens. Returns 0.0 on success, or else the seconds to wait before retrying."""
         self._refill()
         needed = min(units, self._burst)
         if self._level < needed:

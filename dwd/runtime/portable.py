@@ -1,7 +1,7 @@
-"""The system calls that a Python build, a kernel or a file system may lack, each with its fallback.
+"""Wraps system calls that a Python build, kernel or file system may lack, and provides a fallback for each.
 
-What Python offers is probed once, at import. Kernel and file system support shows on each call. Every
-function raises OSError for a real failure. docs/platforms.md lists the fallbacks.
+Python's support is probed once, at import. Missing support in the kernel or file system is detected when a call fails.
+Every function raises OSError for a real failure. docs/platforms.md lists the fallbacks.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from dwd.runtime.buffers import allocate_write_once, iter_page_aligned
 from dwd.runtime.files import Buffer
 
 PIECE_BYTES = MIB
-"""A fallback copies or writes this much at a time."""
+"""The chunk size in which the fallbacks copy or write data."""
 DIRECT_PIECE_BYTES = 4 * MIB
 SHARED_MEMORY = "/dev/shm"  # noqa: S108 - the file has no name there
 
@@ -88,7 +88,7 @@ def read_direct(descriptor: int, offset: int, length: int) -> memoryview | None:
 
 
 def write_gathered(descriptor: int, buffers: Sequence[Buffer], offset: int) -> int:
-    """Writes the buffers in one call, and returns how much was written, which may be less."""
+    """Writes the buffers with one system call, and returns the number of bytes written. The write may be short."""
     try:
         return _pwritev(descriptor, buffers, offset)
     except OSError as error:
@@ -158,7 +158,10 @@ def copy(source: int, target: int, size: int) -> None:
 
 
 def publish(draft: Path, target: Path) -> None:
-    """Gives a file the name `target` atomically. `draft` may remain. Raises FileExistsError if the name is taken."""
+    """Atomically gives the file `draft` the name `target`. Raises FileExistsError if `target` exists.
+
+    It uses a hard link where possible, so the old name may remain.
+    """
     try:
         os.link(draft, target)
     except OSError as error:
@@ -200,12 +203,12 @@ def exists(path: Path) -> bool:
 
 
 def is_file(path: Path) -> bool:
-    """Like `Path.is_file`, but raises as `exists` does."""
+    """Like `Path.is_file`, but raises OSError on I/O and permission errors."""
     return stat.S_ISREG(_read_mode(path) or 0)
 
 
 def is_dir(path: Path) -> bool:
-    """Like `Path.is_dir`, but raises as `exists` does."""
+    """Like `Path.is_dir`, but raises OSError on I/O and permission errors."""
     return stat.S_ISDIR(_read_mode(path) or 0)
 
 

@@ -1,6 +1,6 @@
 """Inspects other Linux processes: their locks, listening ports, resource use and exit.
 
-Locks are looked up, never tried, because taking one could block a starting daemon.
+Lock holders are read from /proc, because testing a lock by acquiring it could block a starting daemon.
 
 Source: proc(5), "/proc/locks" and "/proc/net/tcp".
 """
@@ -64,7 +64,7 @@ def resident_bytes(process: int) -> int:
 
 
 def anonymous_bytes(process: int) -> int:
-    """Returns how much of a process's memory no file backs, or 0 once it is gone."""
+    """Returns the size of a process's resident memory that is not file-backed, or 0 if the process has exited."""
     try:
         _, resident, shared, *_ = Path(f"/proc/{process}/statm").read_text().split()
     except OSError:
@@ -90,7 +90,7 @@ def is_zombie(process: int) -> bool:
 
 
 def exit_if_out_of_memory() -> None:
-    """Ends this process if the kernel refuses it more memory, because its threads would fail in unforeseen places."""
+    """Exits this process if a test allocation fails. Without memory, its threads would fail in unpredictable places."""
     try:
         mmap.mmap(-1, SPARE_BYTES, mmap.MAP_PRIVATE).close()
     except (OSError, MemoryError):

@@ -6,9 +6,10 @@ import asyncio
 
 
 class Pulse:
-    """A shared timer tick for one event loop.
+    """A timer tick that the periodic tasks of one event loop share while the node is idle.
 
-    The owner calls `fire` at least every two seconds while `is_quiet` is set, and again after clearing it.
+    The owner sets `is_quiet` while the node is idle, and then calls `fire` at least every two seconds. It must also
+    call `fire` after clearing `is_quiet`.
     """
 
     def __init__(self) -> None:
@@ -33,6 +34,6 @@ class Pulse:
 
 
 def get_pulse(owner: object) -> Pulse:
-    """Returns the owner's `pulse` attribute if it has one, or else a pulse that is never quiet."""
+    """Returns `owner.pulse`. If there is none, returns a new `Pulse` that always reports the node as active."""
     pulse = getattr(owner, "pulse", None)
     return pulse if isinstance(pulse, Pulse) else Pulse()

@@ -1,4 +1,4 @@
-"""Decides when a node is quiet, which lets its workers sleep instead of polling.
+"""Detects that a node is idle ("quiet"), so that its workers can sleep instead of polling.
 
 A node is quiet once it has passed all checks and seen no change (`dwd.runtime.changes`) for SETTLE_SECONDS.
 

@@ -1,9 +1,11 @@
-"""Decides how many requests of one transfer are in flight to a distant server.
+"""Adapts the number of concurrent requests (the window) that one transfer sends to a distant server.
 
-Each quick answer allows one more request, so the window doubles with every round trip. A slow answer or an error halves
-it. Distance alone never makes an answer slow. A saturated link does, and more requests would only time out together.
+Each quick response allows one more request, so the window doubles with every round trip. A slow response or an error
+halves it. Network distance alone never makes a response count as slow. A slow response indicates a saturated link, on
+which more requests would only time out together.
 
-The window counts requests. Its users bound their bytes.
+The window limits only the number of requests. Callers must limit their size.
+
 Source: TCP's slow start (RFC 5681, section 3.1), with delay as the sign of congestion.
 """
 
@@ -51,7 +53,10 @@ class RequestWindow:
         self.record(loop.time() - began)
 
     async def run(self, items: Iterable[A], act: Callable[[A], Awaitable[None]]) -> None:
-        """Begins `act` for each item, in order. The first failure cancels the others, and is raised unchanged."""
+        """Runs `act` on the items concurrently, at most `size` at a time, and starts the calls in order.
+
+        The first failure cancels the other calls, and is raised unchanged.
+        """
         running, has_ended = 0, asyncio.Event()
 
         async def request(item: A) -> None:

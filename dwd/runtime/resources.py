@@ -22,6 +22,7 @@ WORKER_BYTES_MIN = PROCESS_BYTES * 3 // 2
 
 
 def cores(root: Path = ROOT) -> float:
+    """Returns the number of cores that this process may use. A cgroup's CPU quota can make it fractional."""
     return min([float(portable.usable_cores()), *_read_cpu_quotas(root)])
 
 

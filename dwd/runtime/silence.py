@@ -1,7 +1,7 @@
-"""Implements inactivity timeouts, so that a transfer over a slow link can finish.
+"""Implements timeouts that expire only when progress stops, so that a transfer over a slow link can finish.
 
-The code that moves bytes calls `record_progress`. Every watch around it sees that, also across the tasks and
-`asyncio.to_thread` calls that were started inside the watch.
+Code that transfers bytes calls `record_progress`. That updates every enclosing `watch_progress` or `limit_inactivity`
+block. It also works from tasks and `asyncio.to_thread` calls that were started inside the block.
 """
 
 from __future__ import annotations

@@ -5,10 +5,10 @@
     READ_ONLY  EROFS                                    StorageFailed with errno EROFS
     MEDIUM     all others                               StorageFailed: the storage medium has failed
 
-A shortage says nothing about the medium, and nothing was done: the caller may retry. That does not hold for a
-sync: after a failed one, whatever its reason, nobody knows what the device holds (`StorageFailed`, always).
+A shortage is no disk fault, and the operation had no effect, so the caller may retry. A failed sync is the exception.
+It leaves the device's contents unknown, so it becomes `StorageFailed` whatever the errno.
 
-Hazard: SQLite says only that it could not open a file, not why. `find_descriptor_shortage` then looks whether
+Hazard: SQLite says only that it could not open a file, not why. `find_descriptor_shortage` then checks whether
 descriptors are scarce.
 """
 

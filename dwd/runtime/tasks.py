@@ -26,7 +26,10 @@ T = TypeVar("T")
 
 
 class Tasks:
-    """Tasks of one owner. `on_failure(task_name, error)` runs on the event loop and must not block."""
+    """The background tasks of one owner.
+
+    When a task fails, `on_failure(task_name, error)` is called on the event loop. It must not block.
+    """
 
     def __init__(
         self,

@@ -68,7 +68,7 @@ async def forward(
     out: tuple[Shaper, Hold],
     back: tuple[Shaper, Hold],
 ) -> None:
-    """Joins an accepted connection to `address` until either end hangs up. The caller then closes `writer`."""
+    """Proxies an accepted connection to `address` until either side disconnects. The caller then closes `writer`."""
     try:
         far_reader, far_writer = await asyncio.open_connection(*address, limit=PIECE_BYTES_MAX)
         with closing(far_writer):

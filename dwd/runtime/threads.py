@@ -33,9 +33,9 @@ def start_thread_pool(threads: int, name: str) -> ThreadPoolExecutor:
 def deprioritize_other_threads() -> None:
     """Prevents this process's other threads from preempting the calling thread when it wakes them.
 
-    A woken thread needs the interpreter lock, which its waker still holds. On a busy machine it takes the waker's core
-    only to wait for that lock. SCHED_BATCH spares the two switches and leaves each thread its share; see sched(7).
-    A policy that the operator chose stays.
+    On a busy machine, a woken thread can take over the core of the thread that woke it. It then blocks at once, because
+    the preempted thread still holds the GIL. SCHED_BATCH avoids these two context switches without changing any
+    thread's CPU share; see sched(7). A scheduling policy that the operator has set is left unchanged.
     """
     with suppress(OSError):
         for thread in {int(task.name) for task in Path("/proc/self/task").iterdir()} - {threading.get_native_id()}:

@@ -1,6 +1,6 @@
-"""TLS connections on aiofastnet, which drives OpenSSL from C and copies less than the event loop's own TLS.
+"""Opens TLS connections with aiofastnet, which calls OpenSSL from C and copies less than the event loop's TLS.
 
-Where its extension does not load, the event loop's TLS is used. It is imported with the first TLS connection.
+aiofastnet is imported at the first TLS connection. If its extension fails to load, the event loop's TLS is used.
 """
 
 from __future__ import annotations
@@ -76,9 +76,10 @@ class _Handshake(asyncio.Protocol):
 
 
 class _DeferredPauseTransport:
-    """A transport that pauses only after it has delivered what it has received, which is at most 512 KiB.
+    """A transport that delays `pause_reading` until the bytes already received, at most 512 KiB, are delivered.
 
-    Hazard: aiofastnet 1.2 would leave those bytes undecrypted after resuming, until the peer sends more.
+    Hazard: with an immediate pause, aiofastnet 1.2 leaves those bytes undecrypted after resuming, until the peer sends
+    more.
     """
 
     def __init__(self, inner: asyncio.Transport) -> None:

@@ -1,9 +1,9 @@
 """Records how to undo unsynced changes, so that tests can simulate a power loss in real processes.
 
-A killed process leaves everything it wrote in the page cache: that proves nothing about syncs. In recording mode each
-change saves first, under an undo directory, what was there before; a sync forgets it. After a kill `drop_unsynced`
-puts the saved bytes and names back, as if the machine had lost power. Never on in production: every write costs more.
-Syncs of chosen directories can be ignored, as by a faulty disk. A test that misses that loss proves nothing.
+Killing a process does not test its syncs, because its writes survive in the page cache. In recording mode, each change
+first saves the old state in an undo directory, and a sync discards that record. After a kill, `drop_unsynced`
+restores the saved bytes and names, as a power loss would. Never record in production: it slows every write.
+Syncs of chosen directories can be ignored, as by a faulty disk. A valid test must detect the resulting data loss.
 
 Processes that take turns in writing a file share one undo directory, because a sync covers the writes of them all.
 
@@ -14,7 +14,7 @@ Layout of the undo directory:
     saved-P-N a file that was removed or replaced
     child-X   the undo directory of a child process, which holds a lock on it
     roots     the directories that hold the data, one a line
-Hazard: a record cut short by the kill is ignored: the change it was to precede had not begun.
+Hazard: the kill can truncate a record. Such a record is ignored, because its change had not begun.
 """
 
 from __future__ import annotations

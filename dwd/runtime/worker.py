@@ -15,18 +15,24 @@ from enum import Enum
 from typing import Protocol
 
 UNTIL_CHANGE = 300.0
-"""The longest sleep, in seconds. A change that nobody announced is noticed after this long."""
+"""The longest time that a worker sleeps on an idle node, in seconds.
+
+It bounds how late a worker notices a change for which no notification was sent.
+"""
 CURRENT_PACE = ContextVar("pace", default=0.0)
-"""The running worker's seconds of pause per second of work. Tasks that outlast a `work` call must pause themselves."""
+"""The current worker's pace, in seconds of pause per second of work.
+
+A task that keeps running after `work` has returned must make these pauses itself.
+"""
 
 
 class Progress(Enum):
     """The outcome of one call of `work`."""
 
     BUSY = "busy"
-    """Did something and there is more: call again as soon as the pace allows."""
+    """The worker made progress, and more work remains. The runner calls it again as soon as its pace allows."""
     THROTTLED = "throttled"
-    """There is more, but a limit says wait: call again after a pause."""
+    """More work remains, but the worker has hit a limit. The runner calls it again after a pause."""
     IDLE = "idle"
     """Nothing to do: call again after the idle interval, or when woken."""
 
@@ -50,5 +56,5 @@ class Worker(Protocol):
 
 
 def read_quiet_seconds(worker: Worker) -> float:
-    """Returns how long an idle worker may sleep on a quiet node."""
+    """Returns how many seconds the worker may sleep if it has no work and the whole node is idle."""
     return min(UNTIL_CHANGE, getattr(worker, "quiet_seconds", 0.0))
