@@ -18,6 +18,7 @@ class Pulse:
         self._resumed = asyncio.Event()
 
     def fire(self) -> None:
+        """Sends one tick to the tasks in `wait`. If the node is active, it also ends `wait_until_active`."""
         for event in (self._fired,) if self.is_quiet else (self._fired, self._resumed):
             event.set()
             event.clear()

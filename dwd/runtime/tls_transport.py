@@ -110,6 +110,7 @@ class _DeferredPauseTransport:
 
 @cache
 def _library() -> ModuleType | None:
+    """Imports and returns aiofastnet, or returns None if it cannot be loaded."""
     try:
         import aiofastnet
     except ImportError as error:

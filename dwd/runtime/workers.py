@@ -3,8 +3,8 @@
 Invariants:
 * a worker's `work` never runs twice at once;
 * a wake-up is never lost: one that comes while the worker works makes it run again;
-* waking ends an idle rest only. The pauses of pace, throttling and back-off are kept, however often somebody wakes it;
-* a worker sleeps only if the node has been quiet since before its last run. A change cuts the sleep back to
+* `wake` ends only an idle wait. It never shortens a pause for pacing, throttling or backoff;
+* a worker stops polling only if the node has been idle since before its last run. A change shortens its sleep to
   `idle_seconds`, so the worker reacts no later than by polling, and runs no more often.
 """
 
@@ -30,11 +30,14 @@ from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import CURRENT_PACE, Progress, Worker, read_quiet_seconds
 
 TIMER_GRAIN_SECONDS = 0.0015
-"""uvloop counts whole milliseconds, so a timer may fire this much early. Waiting out the remainder would busy-loop."""
-SLACK_SECONDS, SLACK_FROM_SECONDS = 0.1, 0.5
-"""Idle waits of at least SLACK_FROM_SECONDS end on a multiple of SLACK_SECONDS.
+"""How early a timer may fire, because uvloop counts whole milliseconds.
 
-Workers thus share wake-ups, which cost more than an idle worker's run.
+An idle wait with no more than this left counts as over, since waiting for the remainder would busy-loop.
+"""
+SLACK_SECONDS, SLACK_FROM_SECONDS = 0.1, 0.5
+"""The rounding of idle waits: a wait of at least SLACK_FROM_SECONDS ends on a multiple of SLACK_SECONDS.
+
+Several workers then share one wake-up of the event loop. A wake-up costs more than running an idle worker.
 """
 THROTTLED_SECONDS = 1.0
 BACKOFF_SECONDS_MIN = 0.5
@@ -94,7 +97,7 @@ class WorkerStatus:
 
 
 class WorkerRunner:
-    """All workers of one node, each on one task of `tasks`. Not thread-safe: call it on the event loop.
+    """Runs each worker of a node on its own task in `tasks`. It is not thread-safe: call it on the event loop.
 
     An InvariantViolation in a worker ends its task, so the owner of `tasks` is notified and can stop the node.
     """
@@ -286,6 +289,7 @@ class _Run:
     last_error_ms: int = 0
 
     def failed(self, error: Exception, unix_ms: int) -> None:
+        """Records a failed run in the statistics and metrics."""
         self.failures += 1
         self.failures_in_row += 1
         self.last_error = str(error) or type(error).__name__

@@ -58,6 +58,7 @@ class Finder:
 
     @property
     def quiet_seconds(self) -> float:
+        """How long this worker may sleep while the node is idle. 0 keeps it polling."""
         return 0.0 if self._leaderless or self._table.hints.list_ambiguous_nodes() or self.moved() else UNTIL_CHANGE
 
     async def work(self) -> Progress:

@@ -23,5 +23,8 @@ class GossipReply:
 
 class Gossip(Protocol):
     async def tell(self, own: Hint, node: NodeId | None, address: str, *, seconds: float) -> GossipReply:
-        """Announces this node's address to whoever is at `address`, or only to `node` if given. Raises DwError."""
+        """Sends this node's address, `own`, to the peer at `address`, and returns the addresses that the peer knows.
+
+        If `node` is given, the peer must be that node. Raises DwError.
+        """
         ...

@@ -4,7 +4,7 @@ A file stores this node's announced address, and those announced by others that 
 
     identity_dir/addresses.json   {"own": {"address": "host:port", "incarnation": 3}, "hints": {node: {...}, ...}}
 
-A damaged or missing file costs time, not safety: incarnations begin at the clock then, and others are asked again.
+A damaged or missing file only causes delay. The node takes its incarnation from the clock, and asks its peers again.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from dwd.runtime.files import Files
 HINTS_MAX = 1_000
 """The maximum number of nodes in a cluster."""
 HEARD_MAX = 256
-"""The most hints in one reply. If there are more, each reply continues where the last one ended."""
+"""The maximum number of addresses in one gossip reply. If more are known, successive replies rotate through them."""
 _log = structlog.get_logger("dwd.addresses")
 
 

@@ -31,8 +31,9 @@ _log = structlog.get_logger("dwd.connections")
 async def drain(
     listener: Listener, gate: ConnectionLimiter, http: HttpServer, clock: Clock, *, is_late: Callable[[], bool]
 ) -> None:
-    """Closes a listener's connections gracefully, and aborts the remaining ones once `is_late` returns True. The caller
-    must add `Connection: close` to every response.
+    """Closes a listener's connections gracefully, and aborts the remaining ones once `is_late` returns True.
+
+    The caller must add `Connection: close` to every response.
 
     The port stays open until the idle connections are gone, because their clients reconnect at once.
     """

@@ -34,9 +34,12 @@ from dwd.net.http.sockets import is_loopback
 from dwd.net.http.tls import client_context
 
 DIAL_SECONDS = 3.0
-"""After this long without a response, the next address is tried."""
+"""The connect timeout after which a host's next address is tried."""
 HTTP_FAILURES = (aiohttp.ClientError, HttpProcessingError, OSError, ValueError)
-"""What an exchange may raise. A malformed body raises HttpProcessingError, which is no ClientError."""
+"""The exceptions that an HTTP request may raise.
+
+HttpProcessingError, which a malformed body raises, is listed because it is not a subclass of ClientError.
+"""
 
 Network = IPv4Network | IPv6Network
 
@@ -48,7 +51,7 @@ def _parse_networks(*texts: str) -> tuple[Network, ...]:
 PRIVATE = _parse_networks(
     "10.0.0.0/8", "100.64.0.0/10", "127.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "::1/128", "fc00::/7"
 )
-"""The ranges in which a site keeps its own servers."""
+"""The private and loopback address ranges, in which a site runs its own servers."""
 _ALWAYS_BLOCKED = (
     *_parse_networks("0.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3", "::/128", "fe80::/10", "ff00::/8"),
     # The metadata services of clouds hand out the machine's credentials. These are not link-local.
@@ -99,9 +102,10 @@ class AddressRefused(PermissionError):
 
 
 async def resolve_permitted(host: str, port: int, reach: EgressPolicy) -> tuple[str, ...]:
-    """Resolves a host, and returns those of its addresses that may be dialled. The caller sets the deadline.
+    """Resolves a host, and returns the addresses that the policy allows. The caller sets the deadline.
 
-    Raises PermissionDenied outgoing.address_refused where there is none, and Unavailable outgoing.failed.
+    Raises PermissionDenied (outgoing.address_refused) if none is allowed, and Unavailable (outgoing.failed) if the name
+    cannot be resolved.
     """
     try:
         resolved = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)

@@ -26,12 +26,12 @@ from dwd.net.http.protocol import GuardedProtocol, create_tracked_request
 from dwd.net.http.proxies import Sender
 
 DRAIN_BYTES_MAX = 256 * KIB
-"""A rejected body up to this size is discarded so that the connection stays open. A larger one closes it."""
+"""The largest rejected body that is read and discarded to keep the connection open. A larger body closes it."""
 
 KEPT_HEAD_BYTES_MAX = 8 * KIB
-"""A connection is closed after a request head larger than this, which is also AWS's limit.
+"""The largest request head (target and headers) after which a connection is kept open. It equals AWS's limit.
 
-An idle connection keeps about two copies of its last head in memory.
+The limit exists because an idle connection keeps about two copies of its last head in memory.
 """
 
 _BYTES_ACKED = struct.Struct("=120xQ")
@@ -167,8 +167,10 @@ def join_headers(request: web.BaseRequest) -> dict[str, str]:
 
 
 def can_keep_alive(request: web.BaseRequest, headers: dict[str, str]) -> bool:
-    """Returns whether the connection can be reused after this response, at an acceptable cost. It assumes that the
-    client keeps sending its body. The caller must first rule out one that waits for `100 Continue` or has gone silent.
+    """Returns whether the connection can be reused after this response, at an acceptable cost.
+
+    It assumes that the client keeps sending its body. The caller must first check that the client has not stalled and
+    is not waiting for `100 Continue`.
     """
     if len(request.raw_path) + len("".join(headers.values())) > KEPT_HEAD_BYTES_MAX:
         return False

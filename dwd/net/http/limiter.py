@@ -1,15 +1,21 @@
 """Limits connections in total and per address, and bounds the time and memory of unfinished request heads.
 
-A connection is *waiting* until its first head is complete, and again between requests. Otherwise it is *busy*. At a
-limit, a new connection evicts a busy one that has nearly stalled, or else a waiting one: from its own address if
-that is at its limit, else from the address with most connections. The oldest that never finished a head goes first,
-then the one idle longest. So a client with thousands of half-open connections loses only its own. If none can go, the
-new connection is refused. While most connections are busy, one that has only just begun to wait is not evicted, or
-a burst of connections would evict each other unanswered. One that has had its last response has no such grace.
-With TLS, handshakes alone can fill the listener, so there is always a grace, except for an address that holds many.
+A *head* is a request line with its headers. A connection is *waiting* until its first head is complete, and again
+between requests. Otherwise it is *busy*.
+
+At a limit, a new connection evicts an existing connection. A busy connection that has nearly stalled is evicted first.
+Otherwise a waiting connection is chosen. It comes from the new connection's address if that address is at its limit, or
+else from the address with the most connections. Within that address, the oldest connection that never completed a head
+goes first, and then the longest idle. A client with thousands of half-open connections therefore loses only its own. If
+no connection can be evicted, the new one is refused.
+
+While most connections are busy, a grace period protects connections that have only just begun to wait. Without it, a
+burst of connections would evict each other before any was answered. A connection that has had its last response gets no
+grace period. On a TLS listener, handshakes alone can reach the limit. There a grace period always applies, except to
+addresses with many connections.
 
 A head must be complete within `head_seconds`, counted from the accept, or from its first byte on a reused connection.
-All unfinished heads together hold at most `head_bytes_total`. Beyond that, the oldest is closed.
+All unfinished heads together hold at most `head_bytes_total`. Beyond that, the connection with the oldest is closed.
 
 Invariant: the totals are sums over the permits that were granted and not yet released.
 """
@@ -48,7 +54,10 @@ STOPPING, TOO_SLOW = "stopping", "slow"
 GRACE_SECONDS = 2.0
 """While most connections are busy, a waiting connection is safe from eviction for this long."""
 TLS_GRACE_SECONDS, TLS_GRACE_SHARE = 5.0, 8
-"""The grace period on a TLS listener, for addresses with at most 1/TLS_GRACE_SHARE of the connection limit."""
+"""How long a waiting connection on a TLS listener is safe from eviction.
+
+It applies only to addresses that hold at most 1/TLS_GRACE_SHARE of the connection limit.
+"""
 SEARCH_PAUSE_SECONDS = 10e-6
 """The delay after a failed search for a connection to evict, per address that the search visited."""
 
@@ -69,7 +78,7 @@ class ConnectionLimits:
     transfers: int = 3_072
     """The maximum number of large uploads and downloads in progress."""
     bytes_per_second_min: int = KIB
-    """At a limit, a request whose client is slower than this may be shed."""
+    """The minimum transfer rate of a client. When a limit is reached, slower requests may be aborted."""
 
     def __post_init__(self) -> None:
         if not 0 < self.per_address <= self.connections or self.head_bytes_max > self.head_bytes_total:
@@ -77,7 +86,10 @@ class ConnectionLimits:
 
 
 class Permit:
-    """One connection's permit. Eviction releases it at once, and every method may still be called afterwards."""
+    """One connection's slot in a `ConnectionLimiter`.
+
+    Evicting the connection releases the permit at once. All methods remain safe to call after that.
+    """
 
     __slots__ = ("_limiter", "address", "busy", "cut", "finished", "held", "is_closing", "left", "proxied", "since")
 
@@ -157,7 +169,7 @@ class ConnectionLimiter:
         self._clock = clock
         self._addresses: dict[str, _Address] = {}
         self._heads: OrderedDict[int, Permit] = OrderedDict()
-        """Unfinished heads, the oldest first."""
+        """The connections whose request headers are still incomplete, oldest first."""
 
     def admit(self, address: str, cut: Callable[[str], None], *, is_proxy: bool = False) -> Permit | None:
         """Returns a permit for a connection from the address, or None if it must be refused.

@@ -19,10 +19,10 @@ from dwd.base.ids import NodeId
 
 LEADS_MAX = 3
 ADDRESS_CHARS_MAX = 300
-"""A host name of 253 characters, a port and brackets."""
+"""The maximum length of an address. It allows for a host name of 253 characters, a port and brackets."""
 INCARNATION_MAX = (1 << 62) - 1
 OUTBID_MAX = 1 << 45
-"""The largest lead by which a gossiped incarnation may raise this node's own incarnation number.
+"""The most that gossip may raise this node's incarnation, which is the version number of its announced address.
 
 It equals a thousand years in milliseconds. The limit keeps a lying member from exhausting the numbers.
 """
@@ -136,10 +136,10 @@ class Hints:
 
 
 def build_own_hint(previous: Hint | None, node: NodeId, address: str, now_unix_ms: int) -> Hint:
-    """Returns the hint that this node announces from now on.
+    """Returns the address announcement that this node makes from now on.
 
-    A new address gets a higher incarnation. That holds if the clock went back or the previous hint was lost, but not if
-    both happened.
+    A new address gets a higher incarnation (version number), based on the previous one and on the clock. The number
+    still rises if the clock went back or the previous hint was lost, but not if both happened.
     """
     if previous is not None and previous.address == address:
         return previous
