@@ -161,6 +161,7 @@ class WorkerRunner:
         return tuple(self._runs[name].status() for name in sorted(self._runs))
 
     def _run(self, name: str) -> _Run:
+        """Returns the named worker's scheduling state. Raises NotFound."""
         run = self._runs.get(name)
         if run is None:
             raise NotFound(

@@ -18,7 +18,7 @@ from dwd.runtime.concurrency import fan_out
 
 ASK_SECONDS = 2.0
 _FIRST_INCARNATION = 1
-"""Any value will do, because a node ignores an address that it announces to itself."""
+"""The incarnation sent in probes. Any value works, because a node ignores announcements under its own ID."""
 
 
 async def require_no_duplicate(telling: Gossip, node: NodeId, places: Iterable[str]) -> None:

@@ -1,14 +1,15 @@
 """Accepts TCP connections and passes them through a limiter before allocating anything for them.
 
-asyncio accepts every connection and reports it only after the TLS handshake. Here each one counts from its accept, so
-idle clients cannot exhaust the descriptors that storage needs.
+asyncio accepts every connection and reports it only after the TLS handshake. This listener counts a connection as soon
+as it is accepted, so idle clients cannot exhaust the descriptors that storage needs.
 
 A rejected client gets an error response. With TLS that needs a handshake, so only a few are answered at a time while
-the others wait in the backlog. The excess from an address at its own limit is closed unanswered, because waiting would
-block everyone else. So is the part of a flood whose handshakes the CPU cannot compute in time.
+the others wait in the backlog. Excess connections from an address at its own limit are closed without a response,
+because they would block the backlog for everyone else. During a flood, connections whose handshakes the CPU cannot
+compute in time are closed in the same way.
 
-When descriptors run out, a reserved one is used to reject the connection. Otherwise it would stay in the backlog and
-keep waking the loop.
+When descriptors run out, a reserved descriptor is used to reject the connection. Otherwise the connection would stay in
+the backlog and keep waking the loop.
 """
 
 from __future__ import annotations
@@ -42,7 +43,10 @@ SWEEP_SECONDS = 1.0
 BATCH_MAX = 32
 BACKLOG_SHARE = 16
 BATCH_SHARE = 256
-"""Limits an accept batch to 1/BATCH_SHARE of the connection limit, so that a burst fits beside the transfers."""
+"""Limits the connections accepted in one batch to 1/BATCH_SHARE of the connection limit.
+
+A burst of new connections then fits under the limit together with the running transfers.
+"""
 REFUSAL_BATCH_MAX = 64
 """The maximum number of TLS handshakes started per event loop iteration to reject a connection flood."""
 SLOT_WAIT_SECONDS = 0.01
@@ -50,9 +54,12 @@ REFUSAL_SECONDS = HANDSHAKE_SECONDS
 FLOOD_SHARE, FLOOD_KEPT_SHARE = 0.75, 0.05
 """A backlog fuller than FLOOD_SHARE is a flood. It is then trimmed to FLOOD_KEPT_SHARE to keep responses quick."""
 FLOOD_SECONDS = 1.0
-"""A flood is over when nobody was refused for this long."""
+"""The time without a rejection after which a connection flood counts as over."""
 FLOOD_WAIT_SECONDS = 4.0
-"""In a flood, a TLS client that has waited this long is closed, so that handshakes skip clients that gave up."""
+"""The longest time that a TLS client may wait in the backlog during a flood.
+
+Older connections are closed, so that no handshake is wasted on a client that has given up.
+"""
 FLOOD_OPEN_MIN = 256
 """The fewest open connections at which a full backlog counts as a flood, rather than as a passing burst."""
 PAUSE_SECONDS = 0.2
@@ -84,13 +91,13 @@ MakeProtocol = Callable[[Permit], asyncio.BaseProtocol]
 
 
 class Listener:
-    """Accepts connections, and sends `refusal` to rejected ones. Call `start` and `close` once each, on one loop.
+    """Accepts TCP connections, and sends the bytes in `refusal` to those that it rejects.
 
-    Only `start` uses `host` and `port`. With `plain_too`, the first byte of each connection decides whether `tls` is
-    used for it.
+    Call `start` and `close` once each, on the same event loop. Only `start` uses `host` and `port`. With `plain_too`,
+    the first byte of each connection decides whether `tls` is used for it.
 
-    `health_checkers` may send a PROXY header. That header is ignored, because their clients could forge an optional
-    header.
+    Addresses in `health_checkers` may send a PROXY header, but need not. Its content is ignored, because a client
+    behind such an address could forge an optional header.
     """
 
     def __init__(
@@ -202,7 +209,8 @@ class Listener:
                 break
 
     def _choose_batch_size(self, listening: socket.socket) -> int:
-        """Returns how many connections to accept. Batches grow under load, or the backlog would wait for seconds.
+        """Returns how many connections to accept at once. The number grows with load, to avoid waits of seconds in the
+        backlog.
 
         A batch takes only part of the backlog, so that one long loop iteration does not cause another.
         """
@@ -341,7 +349,10 @@ class Listener:
         loop.call_later(seconds, resume)
 
     def _close_gracefully(self, accepted: socket.socket) -> None:
-        """Sends the refusal and closes. Pending input is read first, or a reset could hide the response."""
+        """Closes a rejected connection. Without TLS, it first sends the error response.
+
+        It then reads pending input, because unread input causes a TCP reset that could hide the response.
+        """
         with contextlib.suppress(OSError):
             if self._refusal and self._tls is None:
                 _ = accepted.send(self._refusal)
@@ -394,5 +405,6 @@ class _Connecting:
             self._accepted.close()
 
     def cut(self, _reason: str) -> None:
+        """Aborts the connection's setup. The limiter calls this to evict the connection."""
         if self.task is not None:
             self.task.cancel()

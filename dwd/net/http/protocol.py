@@ -1,13 +1,13 @@
 """Extends aiohttp's HTTP protocol to report each connection's state and buffered bytes to the limiter.
 
-Hazard: aiohttp has no hook for a partial head, so one is detected between two calls into its parser. Its
+Hazard: aiohttp has no hook for incomplete headers, so they are detected between calls into its parser. Its
 parser limits lines and their number, but not their total size, and would queue 32 pipelined requests. It also keeps
 each response until the next request, so a client that lists a bucket and goes idle would hold megabytes.
 
 Hazard: six private members of `RequestHandler` are used here, and nowhere else. pyproject.toml caps aiohttp for them.
 * `_handle_request` is the only call that spans a request, whether it is answered, fails or is cancelled.
 * `_messages`, `_max_msg_queue_size` and `_msg_queue_resume_size` are the queue of pipelined requests.
-* `_close` and `_force_close` make aiohttp drop its input.
+* `_close` and `_force_close` make aiohttp discard incoming bytes.
 """
 
 from __future__ import annotations

@@ -29,7 +29,7 @@ _ADDRESS_BYTES = {0x11: 4, 0x21: 16}
 """The address length for each version 2 family: TCP over IPv4 and over IPv6."""
 SIGNATURE_BYTES = 5
 SIGNATURES = (b"PROXY", _V2[:SIGNATURE_BYTES])
-"""How a PROXY header begins, unlike any HTTP request or TLS handshake."""
+"""The first bytes of a PROXY header, in versions 1 and 2. No HTTP request or TLS handshake starts with them."""
 _SSL, _SSL_VERSION, _CLIENT_USED_SSL = 0x20, 0x21, 0x01
 _SSL_HEAD_BYTES = 5
 _TLS_VERSIONS = {b"TLSv1": "1.0", b"TLSv1.0": "1.0", b"TLSv1.1": "1.1", b"TLSv1.2": "1.2", b"TLSv1.3": "1.3"}
@@ -48,7 +48,7 @@ class Sender:
     It is empty if that connection, or the client's connection to a proxy, uses plain HTTP.
     """
     proxy_tls: bool = False
-    """A trusted proxy says that the client has used TLS."""
+    """Whether a trusted proxy reports that the client connected to it over TLS."""
     proxy_tls_version: str = ""
     """The TLS version between the client and a trusted proxy, if the PROXY header states it."""
 

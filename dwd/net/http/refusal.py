@@ -13,11 +13,21 @@ from dwd.net.http.sockets import has_sent_nothing
 
 DISCARDED_BYTES_MAX = 256 * KIB
 RESERVED_MAX, RESERVED_SHARE = 64, 8
-"""The slots for refusals beyond the connection limit: 1/RESERVED_SHARE of that limit, up to RESERVED_MAX."""
+"""The number of extra connections that may stay open only to receive an error response.
+
+It is 1/RESERVED_SHARE of the connection limit, and at most RESERVED_MAX.
+"""
 SLOTS_MAX = 256
-"""Applies outside a flood, so that an address at its own limit cannot use up the permits of other clients."""
+"""The maximum number of TLS connections that are being rejected at once, outside a flood.
+
+It keeps an address at its own limit from using up the permits of other clients.
+"""
 FLOOD_SLOTS_MAX = 2_048
-"""A refusal holds its slot for three round trips. With few slots, distance would limit refusals before CPU does."""
+"""The maximum number of TLS connections that are being rejected at once during a flood.
+
+Each rejection takes three round trips. With a low maximum, network latency rather than CPU would limit the rejection
+rate.
+"""
 SILENT_SECONDS = 1.0
 
 
@@ -37,7 +47,10 @@ class RefusalSlots:
         return min(slots_max, self._reserved + self._count_unused_permits() // 2) - len(self.connections)
 
     def is_listener_full(self) -> bool:
-        """Returns whether all permits and the reserve are in use. One address at its own limit cannot cause that."""
+        """Returns whether all connection permits and all reserved slots are in use.
+
+        A single address that has reached its per-address limit cannot cause this.
+        """
         return len(self.connections) >= self._reserved + self._count_unused_permits()
 
     def evict_silent(self) -> None:

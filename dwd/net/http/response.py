@@ -1,4 +1,4 @@
-"""Writes an HTTP response. The head and the first pieces of the body leave in one system call, without a copy.
+"""Writes an HTTP response, sending the headers and the first body chunks in one system call without copying.
 
 aiohttp's responses write each piece separately, or join them first.
 Invariants: no header contains a line break; a body never exceeds its declared length.
@@ -62,7 +62,9 @@ class ResponseWriter:
         if len(head) - len(head.translate(None, _CONTROLS)) != 2 * len(lines):
             raise InvariantViolation("a response header contains a control character")
         self.outcome = KEPT if keep_alive else CLOSED
-        """What the handler returns to aiohttp."""
+        """The placeholder response that the handler must return to aiohttp. It says whether to keep the connection
+        open.
+        """
 
     def write(self, pieces: Sequence[Buffer]) -> int:
         """Writes the head if it is unsent, then the pieces, and returns their size. Raises ConnectionError."""

@@ -22,14 +22,17 @@ from aiohttp import web
 from dwd.base.units import KIB
 
 UNSENT_BYTES_LOW = 64 * KIB
-"""A paced download refills its socket below this level. Otherwise the kernel would queue megabytes per download."""
+"""The number of unsent bytes below which a paced download writes more to its socket.
+
+Without this threshold, the kernel would queue megabytes per download.
+"""
 WAKES_MAX = 32
 WAKE_SECONDS = 0.005
-"""The interval that sets how many waiting downloads are woken per event loop iteration.
+"""The amount of event loop time for which one additional waiting download is woken.
 
-Each iteration wakes one connection, plus one for each such interval that the previous iteration took. Small requests
-thus run between socket refills, and a busy loop does not starve the refills. A refill must cost far less than this
-interval, or each iteration would make the next one longer.
+Each loop iteration wakes one download, plus one for every WAKE_SECONDS that the previous iteration took. Small requests
+can thus run between the downloads' writes, and a busy loop does not starve the downloads. Refilling one socket must
+take far less than this interval, or each iteration would make the next one longer.
 """
 _SIOCOUTQNSD = 0x894B
 
@@ -88,7 +91,7 @@ def _set_low_mark(connection: socket.socket, unsent_max: int) -> None:
 
 
 class _Watcher:
-    """The sockets that wait on one event loop. It closes when the last of them is removed."""
+    """An epoll instance for one event loop's sockets that wait to become writable. It closes when none are left."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop, self._epoll = loop, select.epoll()

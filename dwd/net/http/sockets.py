@@ -15,10 +15,10 @@ _RECEIVED = struct.Struct("=52xI72xQ")
 
 
 async def open_listening_sockets(host: str, port: int, backlog: int, *, copies: int = 1) -> list[socket.socket]:
-    """Listen at every address of the host, with `copies` sockets in a row for each. Raises OSError.
+    """Opens `copies` listening sockets for each address of the host, and returns them grouped by address.
 
-    The kernel spreads connections over the copies. The first is bound before it gets SO_REUSEPORT, so a port that
-    another process listens at is refused even where that process would share it.
+    The kernel spreads connections over the sockets of an address. The first socket is bound without SO_REUSEPORT, so
+    that binding fails if another process listens on the port, even one that allows sharing. Raises OSError.
     """
     addresses = await asyncio.get_running_loop().getaddrinfo(
         host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE

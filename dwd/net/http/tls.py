@@ -1,4 +1,4 @@
-"""Makes every TLS context of the daemon, as `dwd.base.crypto_policy` says. gRPC has a TLS library of its own."""
+"""Creates the daemon's TLS contexts according to `dwd.base.crypto_policy`. gRPC uses its own TLS library instead."""
 
 from __future__ import annotations
 

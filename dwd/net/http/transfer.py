@@ -8,15 +8,18 @@ from collections.abc import Callable
 from dwd.base.units import KIB
 
 TRANSFER_BYTES = 512 * KIB
-"""The memory that admission plans for one large upload or download."""
+"""The memory that admission control budgets for one large upload or download."""
 CREDIT_SECONDS = 20.0
-"""How far a client may fall behind the minimum rate. TCP reports a slow reader's progress only every few seconds."""
+"""How many seconds a client may lag behind the minimum transfer rate.
+
+The allowance is needed because TCP reports a slow reader's progress only every few seconds.
+"""
 
 
 class Transfer:
-    """The state of a connection's current request. Enter it with `with` around every wait for the client.
+    """Measures how long a connection's current request waits for its client. Wrap each wait in `with transfer`.
 
-    Waits may nest and overlap. A transfer that is shed sees its connection close.
+    Waits may nest and overlap. If the request is aborted to shed load, it sees its connection close.
     """
 
     __slots__ = ("_since", "_waited", "_waits", "on_wait")
@@ -55,7 +58,10 @@ class Transfer:
 
 
 class RateCredit:
-    """How many seconds a client is ahead of the minimum rate. Only the time spent waiting for it counts."""
+    """Tracks how many seconds a client is ahead of the minimum transfer rate.
+
+    Only the time that the node spends waiting for the client counts against it.
+    """
 
     __slots__ = ("_moved_bytes", "_waited_seconds", "seconds")
 

@@ -48,5 +48,5 @@ def decrypt_secret(ring: Keyring, access_key: str, sealed: bytes) -> str:
 
 
 def secret_context(access_key: str) -> bytes:
-    """Returns the context that an encrypted secret is bound to."""
+    """Returns the associated data that binds an encrypted secret to its access key ID."""
     return b"access key\0" + access_key.encode()

@@ -18,7 +18,7 @@ HEADER = struct.Struct(f">BI{SALT_BYTES}s")
 OVERHEAD_BYTES = HEADER.size + NONCE_BYTES + TAG_BYTES
 """The number of bytes that encryption adds to a plaintext."""
 LOCAL_BOX_BYTES_MAX = 128
-"""The largest encrypted size of a locally protected named key. A longer one is protected by Vault."""
+"""The maximum ciphertext size of a named key that dwd encrypted itself. A longer ciphertext comes from Vault."""
 
 
 def box_version(box: bytes) -> int:

@@ -11,7 +11,7 @@ A box is a Keyring ciphertext. A data key is 32 random bytes drawn for one objec
 bucket and key that own it, so a copy inside the bucket rewraps it and shares the blocks. The stream key is
 HMAC-SHA256(data key, label || salt), with 16 random bytes of salt for each part and none for an object put whole.
 
-Invariants: nothing here shows a key: not in repr, not in errors. A bucket's key dies with the bucket, or once
+Invariants: no key appears in a repr or an error. A bucket's key is destroyed with the bucket, or once
 continuous backups have archived the bucket's last changes.
 Source: RFC 2104, RFC 5869; the hierarchy is that of SSE-S3 with S3 bucket keys.
 """
@@ -55,8 +55,9 @@ class Scheme(IntEnum):
 
 @frozen
 class KeyEnvelope:
-    """Records in an object's row how its data is encrypted. `box` holds the wrapped data key, and is empty for inline
-    data under the bucket's key.
+    """The encryption metadata in an object's row.
+
+    `box` holds the wrapped data key. It is empty for inline data that is encrypted directly with the bucket's key.
     """
 
     scheme: Scheme = Scheme.NONE

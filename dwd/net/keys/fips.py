@@ -1,7 +1,7 @@
-"""Finds out which cryptographic code this process runs, and whether OpenSSL's FIPS provider is among it.
+"""Detects which cryptographic implementations this process uses, and whether OpenSSL's FIPS provider is active.
 
-dwd does not load the provider. OpenSSL's configuration does, before Python fetches its first algorithm; later would be
-too late, for Python keeps what it has fetched. No program can tell whether a provider has a certificate.
+dwd does not load the provider. OpenSSL's configuration must load it before Python fetches its first algorithm, because
+Python caches the algorithms that it has fetched. No program can tell whether a provider is FIPS-certified.
 
 Source: OpenSSL, fips_module(7) and OSSL_PROVIDER(3).
 """
