@@ -43,10 +43,7 @@ SWEEP_SECONDS = 1.0
 BATCH_MAX = 32
 BACKLOG_SHARE = 16
 BATCH_SHARE = 256
-"""Limits the connections accepted in one batch to 1/BATCH_SHARE of the connection limit.
-
-A burst of new connections then fits under the limit together with the running transfers.
-"""
+"""One accept batch is at most 1/BATCH_SHARE of the connection limit, so that bursts leave room for transfers."""
 REFUSAL_BATCH_MAX = 64
 """The maximum number of TLS handshakes started per event loop iteration to reject a connection flood."""
 SLOT_WAIT_SECONDS = 0.01
@@ -56,10 +53,7 @@ FLOOD_SHARE, FLOOD_KEPT_SHARE = 0.75, 0.05
 FLOOD_SECONDS = 1.0
 """The time without a rejection after which a connection flood counts as over."""
 FLOOD_WAIT_SECONDS = 4.0
-"""The longest time that a TLS client may wait in the backlog during a flood.
-
-Older connections are closed, so that no handshake is wasted on a client that has given up.
-"""
+"""The longest wait of a TLS client in a flood. It is then closed without a handshake, as it may have given up."""
 FLOOD_OPEN_MIN = 256
 """The fewest open connections at which a full backlog counts as a flood, rather than as a passing burst."""
 PAUSE_SECONDS = 0.2
@@ -209,8 +203,7 @@ class Listener:
                 break
 
     def _choose_batch_size(self, listening: socket.socket) -> int:
-        """Returns how many connections to accept at once. The number grows with load, to avoid waits of seconds in the
-        backlog.
+        """Returns how many connections to accept. Batches grow under load, so clients do not queue for seconds.
 
         A batch takes only part of the backlog, so that one long loop iteration does not cause another.
         """
@@ -349,10 +342,7 @@ class Listener:
         loop.call_later(seconds, resume)
 
     def _close_gracefully(self, accepted: socket.socket) -> None:
-        """Closes a rejected connection. Without TLS, it first sends the error response.
-
-        It then reads pending input, because unread input causes a TCP reset that could hide the response.
-        """
+        """Sends the error response and closes. It drains input first, or a TCP reset could hide the response."""
         with contextlib.suppress(OSError):
             if self._refusal and self._tls is None:
                 _ = accepted.send(self._refusal)

@@ -23,7 +23,7 @@ _CONTROLS = bytes((*range(0x09), *range(0x0A, 0x20), 0x7F))
 
 
 class ResponseWriter:
-    """Writes one response. `write` and `end` never wait, so the caller drains the connection when it is full."""
+    """Writes one response. `write` and `end` never wait, so the caller must drain a full write buffer itself."""
 
     __slots__ = ("_chunked", "_head", "_request", "has_body", "left", "outcome")
 

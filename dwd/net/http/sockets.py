@@ -56,7 +56,7 @@ def has_sent_nothing(connection: socket.socket, seconds: float) -> bool:
 
 
 def has_waited(connection: socket.socket, seconds: float) -> bool:
-    """Returns whether the client's last bytes, or else its connection, arrived at least `seconds` ago."""
+    """Returns whether the client has sent nothing for `seconds`, since its last bytes or else since connecting."""
     return _measure_input(connection)[0] >= seconds * 1_000
 
 

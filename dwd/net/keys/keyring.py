@@ -4,14 +4,14 @@ The cluster keyring protects S3 secrets, the CA's key and bucket keys.
 
     keyring: [1 format = 1][4 active version][2 count] then count x [4 version][32 key]      big-endian
 
-Every box (boxes.py) is AES-256-GCM under a subkey HKDF-SHA256(key, salt, purpose); salt and purpose make subkeys of
+A box (boxes.py) is AES-256-GCM ciphertext under the subkey HKDF-SHA256(key, salt, purpose). This makes the subkeys of
 different processes and uses independent. `context` (what the bytes are and where they belong) is authenticated, not
-stored: a box moved to another row does not open.
+stored: a box moved to another row cannot be decrypted.
 
 Invariants: nonces are 96 random bits, and one subkey encrypts at most 2^30 boxes before the salt is redrawn, which
 keeps the chance of a repeated nonce under 2^-37 a subkey (NIST SP 800-38D, 8.3 allows 2^32 boxes). Salts are 128
 random bits, so the cluster key itself needs no bound in practice. Old versions stay in the ring to
-open old boxes until nothing names them (dwd.meta.core.control.keys).
+decrypt old boxes until no box uses them (dwd.meta.core.control.keys).
 Source: NIST SP 800-38D; RFC 5869; the salted-subkey idea is that of XAES-256-GCM and of the AWS Encryption SDK.
 """
 
@@ -39,7 +39,7 @@ SUBKEYS_CACHED_MAX = 1024
 VERSIONS_MAX = 1000
 DEFAULT_PURPOSE = "general"
 NODE_CONTEXT = b"cluster keyring"
-"""The context that a keyring encrypted for a node is bound to."""
+"""The associated data that is used when the keyring is encrypted for a node."""
 
 _RING = struct.Struct(">BIH")
 _RING_KEY = struct.Struct(f">I{KEY_BYTES}s")

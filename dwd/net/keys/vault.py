@@ -1,8 +1,8 @@
-"""Named keys that the transit engine of Vault or OpenBao protects.
+"""Protects named encryption keys with the transit engine of Vault or OpenBao.
 
-    cluster keyring > `VaultKey` in JSON, which has the credentials and Vault's ciphertext of the named key
+    The cluster keyring encrypts a `VaultKey` in JSON: Vault's credentials and Vault's ciphertext of the named key
 
-So the cluster alone cannot open such a key. A process keeps it in memory for `cache_seconds` after Vault gave it out.
+The cluster cannot decrypt such a key without Vault. A process caches it for `cache_seconds` after Vault decrypts it.
 
 Invariant: a key is used only if it matches the fingerprint that was taken when it was wrapped.
 
@@ -78,7 +78,7 @@ class Transit:
 
 
 TokenSource = Callable[[Transit, str], Awaitable[str]]
-"""Returns the token to use. The second argument is a token that Vault has just rejected, or empty."""
+"""A callback that returns the Vault token to use. Its second argument is the token just rejected, or empty."""
 
 
 @frozen
@@ -129,10 +129,11 @@ async def unwrap(wrapped: VaultKey, tokens: TokenSource | None = None) -> bytes:
 
 
 async def check_reachable(transit: Transit) -> None:
-    """Raises Unavailable unless Vault is unsealed and lets the token decrypt. Changes nothing there.
+    """Raises Unavailable unless Vault is unsealed and allows the token to decrypt. It changes nothing in Vault.
 
-    Encrypting could create the transit key, and logging in could use up a secret ID. So it sends an empty request to
-    decrypt, which Vault authorizes before it rejects it, and does not try an AppRole.
+    The check sends an empty decrypt request, because Vault checks permissions before it rejects the request as invalid.
+    It does not encrypt, which could create the transit key. It does not log in with an AppRole, which could use up a
+    secret ID.
     """
     path, token = f"{transit.mount}/decrypt/{transit.key}", "" if transit.role_id else transit.secret
     status, _, _ = await _send(transit, f"{transit.address}/v1/{path}", {}, token)
@@ -142,7 +143,7 @@ async def check_reachable(transit: Transit) -> None:
 
 
 async def log_in(transit: Transit) -> tuple[str, int]:
-    """Returns a new token of the AppRole, and the seconds for which it is sure to work. Raises Unavailable."""
+    """Logs in with the AppRole. Returns the new token and its guaranteed lifetime in seconds. Raises Unavailable."""
     path = f"auth/{transit.auth_mount}/login"
     auth = await _call(transit, path, {"role_id": transit.role_id, "secret_id": transit.secret}, "", "auth")
     seconds = 0 if auth.get("num_uses") else _read_seconds(auth, "lease_duration")
@@ -155,7 +156,7 @@ def is_refusal(error: Unavailable) -> bool:
 
 
 async def renew_token(transit: Transit, token: str) -> TokenLease:
-    """Renews a token once half of its time has passed. Raises Unavailable."""
+    """Renews a token if half of its lifetime has passed, and returns its remaining lease. Raises Unavailable."""
     facts = await _call(transit, "auth/token/lookup-self", None, token, "data")
     seconds, granted = _read_seconds(facts, "ttl"), _read_seconds(facts, "creation_ttl")
     is_final = seconds > 0 and not facts.get("renewable")

@@ -1,9 +1,9 @@
-"""The middleware chain, through which other packages take part in the requests of all APIs.
+"""Defines the middleware chain, in which other packages register checks and observers for requests of every API.
 
 An API calls `check_before_auth` before it authenticates, `admit` before the work, `release` before the first byte of
 the response, and `finish` once, whatever happened.
 
-Invariants: a check that fails by a bug refuses the request; a failing observer affects neither it nor other observers.
+Invariants: a bug in a check rejects the request. A failing observer affects neither the request nor other observers.
 """
 
 from __future__ import annotations
@@ -22,14 +22,17 @@ BROKEN_OFF = "doors.broken_off"
 """The error code of a request that was canceled or failed with an unexpected exception."""
 
 Check = Callable[[Request], Awaitable[None] | None]
-"""Raises DwError to reject a request. It may return an awaitable to delay the request or make a remote call."""
+"""A hook that rejects a request by raising DwError.
+
+It may return an awaitable, in order to delay the request or make a remote call.
+"""
 Demand = Callable[[Request], Audit]
-"""Returns the audit level required for the request's bucket and key. The highest level applies."""
+"""A hook that returns the audit level that the request's bucket and key require. The highest result applies."""
 Observer = Callable[[Request], None]
-"""Receives a finished request. It must not block, and should not keep the request."""
+"""A hook that receives each finished request. It must not block, and should not keep the request."""
 
 _ADMIN, _STRICT = Effect.ADMIN, Audit.STRICT
-"""A global is looked up faster than a member of an enum."""
+"""Aliases for enum members, because a global is faster to look up."""
 _UNDER_QUOTA = (Effect.POLICY, Effect.QUERY)
 _log = structlog.get_logger("dwd.doors")
 
@@ -78,7 +81,7 @@ class Middleware:
         self.observers: list[Observer] = []
         """The callbacks that see each request and subrequest once, even if refused. See also `Request.count`."""
         self.sampling_secret = b""
-        """The secret that determines which objects gateway workers name in aggregated reports.
+        """The secret from which gateway workers derive which objects to list when they report requests in aggregate.
 
         If it is empty, the workers report each request separately.
         """
@@ -134,7 +137,7 @@ class Middleware:
                 _log.exception("a request observer failed", request_id=request.id)
 
     def refuse(self, request: Request, error: DwError) -> None:
-        """Finishes a request that its API refuses."""
+        """Marks a request as rejected with `error`, and passes it to the observers."""
         request.refused = True
         request.fail(error)
         self.finish(request)

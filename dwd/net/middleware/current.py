@@ -11,11 +11,11 @@ from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Effect, Request
 
 CHANGES_CHARACTERS_MAX = 512 * 1024
-"""Bounds the recorded changes, because a task may outlive its request and keep adding to them."""
+"""The size limit of the changes recorded for one request. A task may outlive its request and keep adding changes."""
 
 _current: ContextVar[tuple[Middleware, Request]] = ContextVar("dwd_request")
 WRITING: ContextVar[Request] = ContextVar("dwd_writing")
-"""The current request, which HTTP APIs set if it may change objects. This is cheaper than `bind_request`."""
+"""The current request, if it may change objects. HTTP APIs set this because it is cheaper than `bind_request`."""
 
 
 @contextmanager
@@ -28,7 +28,10 @@ def bind_request(middleware: Middleware, request: Request) -> Iterator[None]:
 
 
 def is_serving() -> bool:
-    """Returns whether `record_audit_change` records anything. If not, callers need not look up the previous value."""
+    """Returns whether the caller is running inside a request.
+
+    If not, `record_audit_change` does nothing, so the caller need not look up the previous value for it.
+    """
     return _current.get(None) is not None
 
 

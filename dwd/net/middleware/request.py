@@ -1,4 +1,4 @@
-"""A request as checks and observers see it, whichever interface received it."""
+"""Defines the description of a request that middleware checks and observers receive. It is the same for all APIs."""
 
 from __future__ import annotations
 
@@ -77,12 +77,15 @@ class Request:
     gRPC does not expose the version, so its requests report the minimum that it accepts, "1.2".
     """
     proxied: bool = False
-    """The settings say that a proxy in front of this listener does TLS."""
+    """Whether the settings say that a proxy in front of this listener terminates TLS."""
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
     """The headers by lowercase name. For gRPC these are the metadata, and for a POST upload the form fields."""
     query: Mapping[str, str] = field(default_factory=dict, repr=False)
     action: str = ""
-    """Such as "PutObject" (S3), "put_blob" (REST), "Admin/CreateUser" (admin API), "sql:Query" or "SignIn"."""
+    """The name of the operation.
+
+    Examples are "PutObject" (S3), "put_blob" (REST), "Admin/CreateUser" (admin API), "sql:Query" and "SignIn".
+    """
     effect: Effect = Effect.LOOK
     bucket: str = ""
     key: str = ""
@@ -93,21 +96,24 @@ class Request:
     credential: str = ""
     """The access key or token ID. It is unverified while `who` is empty."""
     who: str = ""
-    """"user/NAME", "operator/NAME", or "token/ID" for an operator's token. It is empty if unauthenticated."""
+    """The authenticated caller, or empty if there is none.
+
+    The form is "user/NAME", "operator/NAME", or "token/ID" for an operator's token.
+    """
     role: str = ""
     """The role of an operator or a token, such as "auditor"; "admin" or "user" for an access key."""
     certificate: str = ""
     """The SHA-256 of an operator's public key, in hex."""
     presigned: bool = False
-    """The signature came in a URL or a form, so the sender may be somebody else than the signer."""
+    """Whether the signature came in a URL or a form. The sender may then be someone other than the signer."""
     signature_v2: bool = False
-    """The URL or the form is signed with Signature Version 2."""
+    """Whether the URL or the form is signed with Signature Version 2."""
     whole: Request | None = None
     """The parent of a subrequest. Examples of subrequests are one key of a batch and the source of a copy."""
     message: object = field(default=None, repr=False)
     """The protobuf message of a call of the admin API. It may hold secrets."""
     fields: str = ""
-    """What an administrative call asks for, as JSON without secrets."""
+    """The arguments of an administrative call, as JSON without secrets."""
     before: str = ""
     after: str = ""
     """`before` and `after` hold the old and new values of the setting or policy that the request changes."""
@@ -138,7 +144,10 @@ class Request:
     A gateway worker merges requests that differ only in their object. `size` is then their total size.
     """
     followed: Mapping[str, bytes] | None = field(default=None, repr=False)
-    """Replaces `key` and `sample` in a merged request. It has only the objects that intrusion detection tracks."""
+    """The content samples of a merged request, by object key. They replace `key` and `sample`.
+
+    Only the objects that intrusion detection tracks are included.
+    """
 
     def fail(self, error: DwError) -> None:
         """Records the error that ended the request."""

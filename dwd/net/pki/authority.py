@@ -1,8 +1,12 @@
 """Issues certificates to nodes, operators and joining machines, using the cluster CA's P-256 key.
 
-Invariants: the signer decides every name (a request only proves possession of a key); operators and joiners can
-never pass for a server (no server usage, no node name); a join certificate lives for minutes.
-Source: RFC 5280. The key is kept encrypted in the control group, so that losing the first node does not stop joins.
+The key is stored encrypted in the control group, so that nodes can still join after the first node is lost.
+
+Invariants: the CA chooses every name in a certificate, and a signing request only proves possession of a key. Operators
+and joining machines cannot impersonate a server, because their certificates have no server usage and no node name. A
+join certificate's lifetime is given in minutes, up to JOIN_MINUTES_MAX.
+
+Source: RFC 5280.
 """
 
 from __future__ import annotations

@@ -1,14 +1,14 @@
 """Stores this node's identity apart from its data, so that it survives a wiped data directory.
 
     identity.json   format, cluster id, node id, node name; written last: without it there is no identity
-    authority.pem   the certificates of the cluster's authorities: one, two while one takes over from another
+    authority.pem   the certificates of the cluster's authorities: normally one, and two during a CA rotation
     node.pem        the node's private key and certificate, in one file so that a renewal replaces both at once (0600)
     sealing.key     X25519 private key, 64 hex digits; what the cluster sends this node is encrypted for it (0600)
 
-Invariants: `load` returns only a usable identity: complete, private, of the expected cluster, key
-and certificate belonging together, certificate naming this node, signed by an authority, valid now.
-Hazard: dwd 1.0 has no version check, but it rejects and prints any format other than 1. So in a cluster that is too new
-for it the format reads "2 (finalised at dwd 1.1)". The files are the same, and a supervisor reads them at any series.
+Invariants: `load` returns only a usable identity: it is complete, private and of the expected cluster. Its
+certificate matches its key, names this node, is signed by a trusted CA, and is currently valid.
+Hazard: dwd 1.0 has no version check, but it rejects and prints any format other than 1. To keep 1.0 out of a newer cluster,
+the format is set to "2 (finalised at dwd 1.1)". Nothing else changes, and a supervisor accepts any series in that text.
 """
 
 from __future__ import annotations

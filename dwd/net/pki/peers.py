@@ -31,7 +31,7 @@ from dwd.base.validation.names import NAME_FORM
 from dwd.base.validation.rules import length_rule
 
 NODE_DOMAIN = "node.dwd"
-"""The DNS name every node's certificate carries: for callers who accept any node of the cluster."""
+"""The DNS name in every node's certificate. Callers verify this name when any node of the cluster will do."""
 NAMES_KEPT_MAX = 4_096
 """The most server names of nodes that are cached, to avoid building one for each message."""
 
@@ -43,7 +43,7 @@ NAME = declare(
         refusal=Refusal(code="security.bad_name"),
     )
 )
-"""The same rules apply to the names of nodes and joining machines."""
+"""The validation rules for an operator's name. They also apply to the names of nodes and joining machines."""
 _CLUSTER_ID = re.compile(r"[0-9a-f]{32}")
 _URI = re.compile(r"spiffe://([^/]+)/([a-z]+)/([^/]+)")
 
@@ -58,7 +58,7 @@ class PeerKind(Enum):
     BEARER = "token"
     """A caller with a REST API token. This kind never appears in a certificate."""
     REGION = "region"
-    """A node of another region, on the listener for regions. Its certificate says that it is a node."""
+    """A node of another region that calls the inter-region listener. Its certificate has the kind NODE."""
 
 
 CERTIFIED = (PeerKind.NODE, PeerKind.OPERATOR, PeerKind.JOIN)
