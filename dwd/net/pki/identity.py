@@ -7,7 +7,7 @@
 
 Invariants: `load` returns only a usable identity: it is complete, private and of the expected cluster. Its
 certificate matches its key, names this node, is signed by a trusted CA, and is currently valid.
-Hazard: dwd 1.0 has no version check, but it rejects and prints any format other than 1. To keep 1.0 out of a newer cluster,
+Hazard: dwd 1.0 has no version check, but it rejects and prints any format other than 1. In a cluster too new for 1.0,
 the format is set to "2 (finalised at dwd 1.1)". Nothing else changes, and a supervisor accepts any series in that text.
 """
 

@@ -18,7 +18,7 @@ RENEW_AT = 3
 WARN = timedelta(days=21)
 URGENT = timedelta(days=7)
 WHOLE = timedelta(days=90)
-"""The lifetime that both alarm thresholds assume."""
+"""The certificate lifetime for which WARN and URGENT are defined. They scale down for shorter lifetimes."""
 SLACK = timedelta(minutes=1)
 BACKDATE = timedelta(minutes=10)
 """How far a new certificate's validity starts in the past, so that nodes with slow clocks accept it too."""
@@ -53,10 +53,10 @@ def get_validity_period(certificate: x509.Certificate) -> Life:
 
 
 def is_due(certificate: Life, authority: Life, lasting: timedelta, now_ms: int) -> bool:
-    """Returns whether to renew a node's certificate now, given the configured lifetime `lasting`.
+    """Returns whether to renew a node's certificate now. `lasting` is the configured lifetime.
 
-    A certificate that lasts longer than that is also renewed, for example after the setting was shortened. Renewal is
-    skipped if the CA's expiry would keep a new certificate from lasting longer.
+    A certificate is also renewed if it has more than `lasting` left, for example after the setting was shortened.
+    Renewal is skipped if the CA expires so soon that a new certificate would not outlast the current one.
     """
     left = timedelta(seconds=certificate.seconds_left(now_ms))
     reachable = min(lasting, timedelta(seconds=authority.seconds_left(now_ms)))

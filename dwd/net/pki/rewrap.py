@@ -12,7 +12,7 @@ RECORD_PURPOSE = "record secrets"
 
 
 class Rewrapper:
-    """Re-encrypts with one keyring. Each purpose has its own subkeys."""
+    """Re-encrypts stored secrets with a keyring's active key. Each kind of secret has its own subkeys."""
 
     def __init__(self, ring: Keyring) -> None:
         self._ring = ring

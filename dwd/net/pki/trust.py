@@ -39,6 +39,7 @@ def build_ca_bundle(certificates: Iterable[bytes]) -> bytes:
 
 
 def authority_name(certificate: bytes | x509.Certificate) -> str:
+    """Returns a CA's name: the first 16 hex digits of its certificate's SHA-256."""
     parsed = certificate if isinstance(certificate, x509.Certificate) else load_certificate(certificate)
     return parsed.fingerprint(hashes.SHA256()).hex()[:16]
 

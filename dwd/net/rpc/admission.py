@@ -63,4 +63,4 @@ class Limits:
     connections_max: int = 2_048
     """The most TCP connections, including those still in the handshake. Further ones are closed on arrival."""
     wide_area: bool = False
-    """Callers may be behind slow links, and get more time to answer a ping."""
+    """Whether callers may be behind slow links. They then get more time to answer a ping."""

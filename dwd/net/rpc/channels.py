@@ -66,7 +66,10 @@ class _CachedChannel:
 
 
 class Channels:
-    """The channel cache of one event loop. `suspect` forwards its reports to `on_silence`."""
+    """Caches the gRPC channels to other nodes, for one event loop.
+
+    `on_silence` is called whenever a node is reported as unresponsive with `suspect`.
+    """
 
     def __init__(
         self,
@@ -197,16 +200,17 @@ def _log_task_failure(task: str, error: BaseException) -> None:
 
 
 def retransmit_sooner(addresses: Iterable[str]) -> None:
-    """Makes TCP send lost packets again sooner, on the connections to a node that has stalled.
+    """Makes TCP retransmit lost packets sooner on the connections to a node that has stalled. Call it in a thread.
 
-    Linux waits at least 200 ms for a lost packet, and doubles that each time. On a link that loses 15 % of its
-    packets, a connection then stands still for seconds every minute. gRPC offers neither these options nor its
-    sockets, so they are found among the open files of the process. A listener passes the options on to the
-    connections that it accepts.
+    It changes every TCP socket whose local or remote port appears in `addresses`, which are `host:port` strings. A
+    listening socket passes the options on to the connections that it accepts.
 
-    Hazard: closing a copy of a descriptor would release SQLite's locks on that file. So none is copied or closed here.
+    By default, Linux waits at least 200 ms before retransmitting, and doubles that each time. On a link that loses 15 %
+    of its packets, a connection then stalls for seconds every minute. gRPC exposes neither these options nor its
+    sockets, so this function searches the process's open descriptors.
 
-    Changes the TCP sockets that have the port of one of these `host:port` at either end. Call it in a thread.
+    Hazard: closing a copy of a descriptor would release SQLite's locks on that file. No descriptor is therefore copied
+    or closed.
     """
     ports = {int(port) for address in addresses if (port := address.rpartition(":")[2]).isdecimal()}
     with suppress(OSError):  # no descriptor is left for the listing

@@ -46,7 +46,7 @@ _REFUSED: dict[grpc.StatusCode, tuple[type[DwError], str]] = {
     grpc.StatusCode.UNAUTHENTICATED: (errors.Unauthenticated, "rpc.unauthenticated"),
     grpc.StatusCode.PERMISSION_DENIED: (errors.PermissionDenied, "rpc.denied"),
 }
-"""Statuses gRPC itself answers with before any handler runs."""
+"""The error class and code for each status that gRPC itself returns before any handler runs."""
 _BROKEN = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.CANCELLED)
 _TOO_LARGE = "larger than max"
 _ANSWER_TOO_LARGE = ("CLIENT: Received", "SERVER: Sent")

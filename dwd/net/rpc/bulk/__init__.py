@@ -1,4 +1,6 @@
-"""Bulk sockets: a gRPC call hands out a dedicated socket for the bytes of one stream (ADR 0063).
+"""Implements bulk sockets: dedicated TCP connections that each carry the data of one stream (ADR 0063).
+
+A node requests a bulk socket with a gRPC call.
 
 A bulk socket has mutual TLS, unless both nodes set `[rpc] bulk = "clear"`.
 

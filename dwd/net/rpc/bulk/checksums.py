@@ -1,4 +1,4 @@
-"""Messages on a bulk socket begin with their CRC32C: TCP's own checksum lets too many errors pass."""
+"""Prefixes each message on an unencrypted bulk socket with a CRC32C, because TCP's checksum misses many errors."""
 
 from __future__ import annotations
 
@@ -36,4 +36,5 @@ class Checksummed:
         await self._inner.finish()
 
     def cut(self) -> None:
+        """Aborts the stream in both directions."""
         self._inner.cut()

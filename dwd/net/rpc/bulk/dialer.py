@@ -36,9 +36,12 @@ RETRY_SECONDS_MAX = 3_600.0
 """The bounds of the doubling pause between attempts to get a bulk socket, after a fallback to gRPC."""
 
 Detour = Callable[[NodeId, int], tuple[str, int]]
-"""Given a node and its bulk port, returns the host and port to dial."""
+"""A function that maps a node and its bulk port to the host and port to connect to."""
 Retire = Callable[[], None]
-"""A callback that tells the owner of a gRPC fallback stream that reopening it would now get a bulk socket."""
+"""A callback for the owner of a stream that fell back to gRPC.
+
+It is called when bulk sockets work again, so that the owner can reopen the stream on one.
+"""
 
 _OPENED = metrics.counter(
     "dwd.rpc.bulk.streams",
@@ -51,7 +54,7 @@ _log = structlog.get_logger("dwd.rpc")
 
 
 class BulkDialer:
-    """Opens this node's bulk sockets. Without a `detour` it dials the host that has the peer's gRPC listener."""
+    """Opens bulk sockets to other nodes. It connects to the peer's gRPC host, unless `detour` gives another address."""
 
     def __init__(self, channels: Channels, mode: BulkMode = BulkMode.OFF, detour: Detour | None = None) -> None:
         self._channels, self._mode = channels, mode
@@ -71,7 +74,7 @@ class BulkDialer:
         return LazyStream(partial(self._connect, node, part, (lane, otherwise), retire))
 
     async def close(self) -> None:
-        """Stops trying for bulk sockets. Streams are ended by their owners."""
+        """Stops the background retries of bulk sockets. Open streams must be closed by their owners."""
         await self._tasks.close()
 
     async def _connect(
@@ -165,7 +168,7 @@ class _BulkSocket:
 
 
 class LazyStream:
-    """A carrier that connects on first use. `connect` registers its cleanup on an ExitStack, which `cut` closes."""
+    """A stream that connects on first use. `connect` registers its cleanup on an ExitStack, which `cut` closes."""
 
     def __init__(self, connect: Callable[[ExitStack], Awaitable[Opened[Buffer]]]) -> None:
         self._connect = connect
@@ -184,6 +187,7 @@ class LazyStream:
         await (await self._ensure_connected()).finish()
 
     def cut(self) -> None:
+        """Aborts the stream and releases its connection."""
         self._is_cut = True
         self._ending.close()
 

@@ -1,7 +1,7 @@
-"""Turns a connection to the bulk port into a carrier, at either end.
+"""Implements the client's and the server's handshake on the bulk port, after which the connection carries messages.
 
     caller    [length u32][ticket], in the clear; then the TLS handshake, unless the mode is `clear`
-    server    a first message, the greeting, which tells that the ticket was good
+    server    a first message, which confirms that the ticket was valid
 
 The ticket comes before TLS so that the daemon can pass the connection to another process. It need not be secret: the
 caller must also present the very certificate with which it asked for the ticket.

@@ -11,7 +11,10 @@ from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
 
 
 async def open_local_stream(pass_on: Callable[[socket.socket], object], ending: ExitStack) -> SocketCarrier:
-    """Returns one end of a socket pair, after `pass_on` has sent a copy of the other. Raises Unavailable."""
+    """Opens a stream to another process of this node, over a socket pair. Raises Unavailable.
+
+    `pass_on` must send the other end's descriptor to that process.
+    """
     try:
         with ExitStack() as cleanup:
             near, far = map(cleanup.enter_context, socket.socketpair())

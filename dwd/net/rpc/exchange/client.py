@@ -1,7 +1,7 @@
-"""Sends requests to one peer over one stream. A request costs a future and part of a message, but no task or timer.
+"""Sends requests to one peer over one stream, without creating a task or a timer for each request.
 
-All requests of one turn of the event loop leave in one message. One timer per stream checks deadlines. A broken stream
-stays broken, and `dwd.net.rpc.exchange.links` opens the next.
+All requests from one event loop iteration are sent in one message. One timer per stream checks the deadlines. A broken
+stream is never reconnected: `dwd.net.rpc.exchange.links` opens a new one.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ A = TypeVar("A")
 T = TypeVar("T")
 
 STALL_SECONDS = 10.0
-"""A peer that reads nothing for this long is treated as gone."""
+"""How long a peer may go without reading before it counts as disconnected."""
 SWEEP_SECONDS_MIN = 0.01
 """The shortest interval between two checks of deadlines. A deadline may be noticed this much late."""
 
@@ -32,11 +32,14 @@ Heard: TypeAlias = Callable[[Request[Q, T, A] | None], None]
 
 
 class RpcClient(Generic[Q, A, T, Message]):
-    """The client of one stream. It belongs to one event loop.
+    """Sends requests over one stream and matches the responses to them. It belongs to one event loop.
 
-    `connect` opens the carrier when `run` begins. `unanswered(request, why)` builds the error for a request without a
-    response, from its `sent` and `tag`. `heard`, if given, sees each response before the caller does, and gets None for
-    one that nobody awaits. `pause` returns the seconds for which requests are batched after a message.
+    `connect` opens the stream when `run` begins. `unanswered(request, why)` builds the error for a request that got no
+    response, using the request's `sent` and `tag`.
+
+    The optional `heard` is called for each response, before the caller sees it. Its argument is the matching request,
+    or None if nobody waits for the response. `pause` returns the seconds to wait after each message, so that requests
+    accumulate into a batch.
     """
 
     def __init__(
@@ -78,7 +81,7 @@ class RpcClient(Generic[Q, A, T, Message]):
     ) -> asyncio.Future[A]:
         """Queues a request, and returns a future of its response or of the error that `unanswered` builds.
 
-        The window counts the request's `size` and the `answer_bytes` reserved for its response. If the future is
+        Flow control counts the request's `size` and the `answer_bytes` reserved for its response. If the future is
         cancelled, an unsent request is never sent. Raises Busy, DeadlineExceeded, InvalidArgument or Unavailable
         without queueing anything.
         """
@@ -100,7 +103,7 @@ class RpcClient(Generic[Q, A, T, Message]):
         return future
 
     def look(self) -> int:
-        """Polls for silence. Returns the number of consecutive polls with requests pending and no message received."""
+        """Returns how many consecutive calls of this method found requests pending and no new message from the peer."""
         self._silent_polls = self._silent_polls + 1 if any(True for _ in self._core.waiting) else 0
         return self._silent_polls
 

@@ -1,1 +1,1 @@
-"""The rules of an exchange, without I/O: send order, queues, flow control and failure."""
+"""The logic of a multiplexed request stream, without I/O: send order, queues, flow control and failure handling."""

@@ -76,6 +76,9 @@ class BatchCodec:
 
 
 class ScatteringCodec(BatchCodec):
-    """Leaves large messages in pieces, which saves a copy. Its carrier must accept `Scattered`."""
+    """A codec that does not join the buffers of a large message, which saves a copy.
+
+    The stream that it is used with must accept `Scattered` messages.
+    """
 
     scatters = True
