@@ -41,7 +41,7 @@ class CallInterceptor(Protocol):
     """Passes the calls of operators through the middleware's checks and observers."""
 
     def wrap(self, method: str, behaviour: Behaviour, *, takes_stream: bool) -> Behaviour:
-        """Returns the handler for admitted calls. It is called once per method."""
+        """Wraps the handler `behaviour` in the middleware, for admitted calls. It is called once per method."""
         ...
 
     async def refuse(

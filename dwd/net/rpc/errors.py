@@ -18,7 +18,7 @@ DETAILS_CHARS_MAX = 500
 
 
 class Unexpected(DwError):
-    """A handler failed by a bug. Clients see a plain DwError, or OutcomeUnknown where the call changes state."""
+    """An error caused by a bug in a handler. Clients see a plain DwError, or OutcomeUnknown for a mutation."""
 
 
 _STATUS: tuple[tuple[type[DwError], grpc.StatusCode], ...] = (

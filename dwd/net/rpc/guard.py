@@ -251,7 +251,10 @@ class Guard(grpc.aio.ServerInterceptor):
 
 
 def build_own_expiry_error() -> Unauthenticated:
-    """Returns the error for this node's expired certificate, which callers verify only when they connect."""
+    """Returns the error with which this node rejects calls once its own certificate has expired.
+
+    The node must check this itself, because callers verify its certificate only when they connect.
+    """
     return Unauthenticated(
         "security.own_certificate_expired",
         "the certificate of the called node has expired",

@@ -1,4 +1,4 @@
-"""The gRPC settings of both sides, in one place because they only make sense together.
+"""Defines the gRPC options of both clients and servers. They are in one module because they depend on each other.
 
 * A peer that stops answering (power loss, SIGSTOP, cut cable) is noticed within PING_MS + PING_TIMEOUT_MS, also on
   idle connections; the server must allow pings that often. Seen with grpcio 1.85: keepalive_timeout_ms alone never
@@ -6,9 +6,9 @@
 * A node's server cannot tell a node from dwctl behind a slow link, so it uses `wide_area`. It ends a node's streams
   when its own calls to that node fail (`Routes.on_unreachable`).
 * Messages are bounded by MESSAGE_BYTES_MAX both ways.
-* HTTP/2 frame sizes, windows and write buffers stay gRPC's own: larger ones made no difference that could be measured.
+* HTTP/2 frame sizes, windows and write buffers keep gRPC's defaults, because larger ones made no measurable difference.
 * The server closes connections past its limit as it accepts them, and those whose handshake takes longer than
-  HANDSHAKE_MS (gRPC: two minutes). It knows no limit per address; a peer has shown its certificate before it can send
+  HANDSHAKE_MS (gRPC: two minutes). It has no limit per address. A peer must present its certificate before it can send
   anything, and calls are limited per peer (`dwd.net.rpc.live`).
 * Connections never go through a proxy named in the environment, and never share a port with a second daemon.
 """

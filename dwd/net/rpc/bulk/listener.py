@@ -87,7 +87,7 @@ class BulkListener:
             yield connection
 
     def renew(self, credential: Credential) -> None:
-        """Uses the certificate and its authorities for new connections. Open ones end with their calls."""
+        """Uses this certificate and its CAs for new connections. Open ones last until their gRPC calls end."""
         if self.credential is not None:
             self.credential = credential
 

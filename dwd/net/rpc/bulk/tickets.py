@@ -80,7 +80,7 @@ class Tickets:
                 redeemed.result().close()
 
     def redeem(self, ticket: bytes, host: str, connection: socket.socket) -> None:
-        """Hand the connection to the call that waits for it. Raises PermissionDenied."""
+        """Passes the connection to the gRPC call that issued its ticket. Raises PermissionDenied for a bad ticket."""
         holder, redeemed = self._issued.get(ticket, (None, None))
         if redeemed is None or redeemed.done() or holder != host:
             raise PermissionDenied(

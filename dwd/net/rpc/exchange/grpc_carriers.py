@@ -1,8 +1,8 @@
 """Adapts gRPC streams to `Carrier`: outgoing bidirectional calls, outgoing one-way calls and incoming calls.
 
-Messages are whatever the method's serializers take: bytes where it has none.
+The gRPC method's serializers determine the message type. Without serializers, messages are bytes.
 
-Hazard: gRPC raises CancelledError also when it was the peer who cancelled the call; only the task knows which it was.
+Hazard: gRPC raises CancelledError for a cancellation by the peer too. Only `Task.cancelling` tells the two apart.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class _Outgoing(Generic[Message]):
         self._has_written = False
 
     async def connected(self, seconds: float) -> None:
-        """Return once there is a connection. Raises Unavailable when there is none in time."""
+        """Waits up to `seconds` for the call to connect. Raises Unavailable if it does not."""
         try:
             await self._await_connected(_await_translated(self._call.wait_for_connection()), seconds)
         except BaseException:
@@ -56,6 +56,7 @@ class _Outgoing(Generic[Message]):
         await _await_translated(self._call.done_writing())
 
     def cut(self) -> None:
+        """Aborts the stream by canceling the gRPC call."""
         _ = self._call.cancel()
 
     async def _await_connected(self, step: Awaitable[object], seconds: float | None) -> None:
@@ -100,8 +101,8 @@ class GrpcOneWay(_Outgoing[Message]):
 class GrpcServed(Generic[Message]):
     """The server side of a call from another node. It ends when the handler returns or raises.
 
-    Hazard: gRPC sends the end of a call after what was written before it. A peer that reads nothing at all is not told,
-    and the call lingers in gRPC, with one message, as long as the connection lasts.
+    Hazard: gRPC delivers the end of a call only after all earlier messages. A peer that has stopped reading therefore
+    never learns that the call has ended. gRPC keeps such a call, and one buffered message, until the connection closes.
     """
 
     def __init__(self, context: Context) -> None:

@@ -17,11 +17,14 @@ from dwd.runtime.tasks import Tasks
 
 LOOK_SECONDS = 0.25
 SILENT_LOOKS = 3
-"""A node with pending requests is suspected after this many silent polls, which is half a second."""
-FIRST_LOOKS = 9
-"""The number of silent polls allowed for the first stream to a node, which gives it two seconds to open.
+"""The number of polls without a response after which a node with pending requests is reported as unresponsive.
 
-A node opens many streams at once, and probing their routes would slow them down.
+These polls span half a second.
+"""
+FIRST_LOOKS = 9
+"""Replaces SILENT_LOOKS for the first stream to a node, which gives that stream two seconds to open.
+
+A node opens many streams at once. Reporting them as unresponsive would start route probes that slow them down further.
 """
 
 AskerT = TypeVar("AskerT", bound=RpcClient[Any, Any, Any, Any])

@@ -33,7 +33,7 @@ class SenderLimits:
     bundle_bytes: int = 4 * MIB
     """The size at which no more items are added to a message."""
     stall_seconds: float = 5.0
-    """A peer that reads nothing for this long is treated as gone."""
+    """How long a peer may go without reading before it counts as disconnected."""
     finish_seconds: float = 0.2
     """After a route change, how long to wait for the old stream to close before opening the new one."""
 
@@ -146,7 +146,7 @@ class OneWaySender(Generic[P, Message]):
             self._wake.set()
 
     async def _close_gracefully(self, carrier: Opened[Message], reading: asyncio.Task[None]) -> None:
-        """Waits briefly for the peer to read everything. The caller sends again what is lost."""
+        """Ends the stream, and waits briefly for the peer to read everything. Callers resend any lost items."""
         with contextlib.suppress(DwError, TimeoutError):
             async with asyncio.timeout(self._limits.finish_seconds):
                 await carrier.finish()

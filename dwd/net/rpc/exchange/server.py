@@ -1,6 +1,6 @@
 """Serves one peer over one stream. Requests run concurrently, and responses are sent as they become ready.
 
-All responses of one turn of the event loop leave in one message. A request costs no task unless its handler starts one.
+All responses from one event loop iteration are sent in one message. A request has a task only if its handler starts one.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ A = TypeVar("A")
 R_contra = TypeVar("R_contra", contravariant=True)
 
 STALL_SECONDS = 30.0
-"""A peer that takes no answers for this long is treated as gone."""
+"""How long a peer may go without reading responses before it counts as disconnected."""
 
 
 class Rules(Protocol[R_contra, A]):
@@ -37,14 +37,18 @@ class Rules(Protocol[R_contra, A]):
         ...
 
     def too_many(self) -> DwError:
-        """The error of a request beyond `ServerLimits.requests_max`."""
+        """Returns the error with which requests beyond `ServerLimits.requests_max` are rejected."""
         ...
 
 
 class ServerStream(Generic[R, A, Message]):
-    """Serves one stream. `handler(calls, stream)` receives the requests that may start, in order. It answers each once,
-    now or later, by `answer`, `fail` or `respond_in_task`. If it returns an awaitable, reading waits for that,
-    which gives back-pressure. `pause` returns the seconds for which responses are batched after a message.
+    """Serves the requests of one stream.
+
+    `handler(calls, stream)` receives the requests that may start, in order. It must respond to each once, now or later,
+    with `answer`, `fail` or `respond_in_task`. If the handler returns an awaitable, reading pauses until that
+    completes, which provides backpressure.
+
+    `pause` returns the seconds to wait after each message, so that responses accumulate into a batch.
     """
 
     def __init__(

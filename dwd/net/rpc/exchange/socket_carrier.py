@@ -24,7 +24,7 @@ from dwd.runtime.files import Buffer
 INTAKE_BYTES = 80 * KIB
 """The size of the shared receive buffer for small frames. It fits one page of a fragment with its headers."""
 UNSENT_BYTES_MAX = 512 * KIB
-"""Writes wait while this much is buffered."""
+"""The size of the send buffer at which writes start to wait."""
 UNREAD_BYTES_MAX = 256 * KIB
 """Reading from the socket pauses while this much is unread."""
 JOINED_BYTES_MAX = 8 * KIB
@@ -35,7 +35,10 @@ _END = 0xFFFFFFFF
 
 
 class SocketCarrier(asyncio.BufferedProtocol):
-    """Implements `Opened[Buffer]` at either end. A peer that sends more than `MESSAGE_BYTES_MAX` at once is cut off."""
+    """A message stream over a socket, for either the client or the server. It implements `Opened[Buffer]`.
+
+    It aborts the connection if the peer sends a message larger than `MESSAGE_BYTES_MAX`.
+    """
 
     def __init__(self) -> None:
         self.transport: asyncio.Transport
@@ -81,6 +84,7 @@ class SocketCarrier(asyncio.BufferedProtocol):
         self._finished = True
 
     def cut(self) -> None:
+        """Aborts the connection in both directions."""
         self._abort(Unavailable("exchange.cut", "the connection was aborted"))
 
     async def _send(self, pieces: Pieces) -> None:

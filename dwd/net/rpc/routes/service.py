@@ -1,4 +1,4 @@
-"""Answers other nodes' tests of their links, and tunnels their connections.
+"""Answers the link probes of other nodes, and relays their connections to a third node.
 
 Invariant: an intermediary connects only to the gRPC listener of a member, and only directly.
 """

@@ -29,7 +29,7 @@ NEVER = float("inf")
 
 
 class Waiter(Protocol):
-    """Whoever waits for an answer: an asyncio future in the daemon."""
+    """The handle on which a caller waits for a response. In the daemon it is an asyncio future."""
 
     def done(self) -> bool:
         """Returns whether the wait has completed or was canceled."""
@@ -44,11 +44,11 @@ class ClientLimits:
     """
 
     waiting_max: int = 4_096
-    """The most unanswered requests."""
+    """The maximum number of unanswered requests."""
     queued_bytes_max: int = 32 * MIB
     """The most bytes of requests that wait to be sent."""
     window_bytes: int = 64 * MIB
-    """The bytes of sent requests, plus those reserved for their responses."""
+    """The flow control window. It limits the bytes of sent requests plus those reserved for their responses."""
     bundle_bytes: int = CHUNK_BYTES
     """The size at which no more requests are added to a message."""
     answer_slack_bytes: int | None = None
@@ -86,7 +86,7 @@ class State(Enum):
 
 
 class ClientCore(Generic[Q, T, W]):
-    """One stream to one peer. Times are seconds of one monotonic clock."""
+    """The client's state of one stream, without I/O. Times are seconds on a monotonic clock."""
 
     def __init__(self, limits: ClientLimits) -> None:
         self._limits = limits
@@ -140,8 +140,10 @@ class ClientCore(Generic[Q, T, W]):
         waiter: W,
         purpose: int = 0,
     ) -> Pending[Q, T, W]:
-        """Queues a request. Raises Busy, DeadlineExceeded, InvalidArgument (larger than a message) or Unavailable (the
-        stream has ended) without queueing it.
+        """Queues a request.
+
+        If it raises, nothing is queued. It raises Busy, DeadlineExceeded, InvalidArgument (the request exceeds the
+        message size) or Unavailable (the stream has ended).
         """
         if self._state is not State.OPEN:
             raise Unavailable("exchange.over", "the stream to the node has ended")
@@ -220,7 +222,7 @@ class ClientCore(Generic[Q, T, W]):
         )
 
     def give_up(self, chosen: Callable[[Pending[Q, T, W]], bool]) -> list[Pending[Q, T, W]]:
-        """Removes the requests for which `chosen` is true, and returns them as `expire` does."""
+        """Removes and returns the requests for which `chosen` is true, except those that were canceled."""
         return self._remove_matching(lambda pending: not pending.waiter.done() and chosen(pending))
 
     def retire(self) -> None:

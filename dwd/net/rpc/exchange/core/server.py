@@ -29,7 +29,11 @@ A = TypeVar("A")
 
 @frozen
 class ServerLimits:
-    """Bounds of one stream; past `requests_max` requests are refused, past `window_bytes` the peer is not read."""
+    """The limits of one served stream.
+
+    Requests beyond `requests_max` are rejected. While `window_bytes` are in use, the server stops reading from the
+    peer.
+    """
 
     requests_max: int = 4_096
     """The most requests that are running or waiting to run."""
@@ -61,7 +65,7 @@ class State(Enum):
 
 
 class ServerCore(Generic[R, A]):
-    """One stream of one peer."""
+    """The server's state of one stream, without I/O."""
 
     def __init__(self, limits: ServerLimits) -> None:
         self._limits = limits
@@ -85,7 +89,7 @@ class ServerCore(Generic[R, A]):
 
     @property
     def open_calls(self) -> int:
-        """Requests without an answer."""
+        """The number of unanswered requests."""
         return len(self._open)
 
     @property
@@ -146,7 +150,7 @@ class ServerCore(Generic[R, A]):
         return True
 
     def take(self) -> list[tuple[int, A]]:
-        """Returns the responses of the next message. Call `sent` when the carrier has accepted it."""
+        """Dequeues the responses for the next message. Call `sent` once the transport has accepted that message."""
         taken: list[tuple[int, A]] = []
         size = 0
         answers, bundle_bytes = self._answers, self._limits.bundle_bytes
