@@ -1,4 +1,4 @@
 """Values that every package may use: errors, ids, units, limits and clocks.
 
-No request enters here. Start at `errors` and `ids`. I/O is the exception: `requirements` and `user_files` read files.
+Start at `errors` and `ids`. This package serves no requests and avoids I/O. `requirements` and `user_files` read files.
 """

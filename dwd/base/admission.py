@@ -1,4 +1,4 @@
-"""Whether a node takes the requests of clients."""
+"""Defines the states that determine whether a node accepts client requests."""
 
 from enum import Enum
 

@@ -1,7 +1,7 @@
 """Orders replicas, devices or nodes by a load-balancing strategy. The caller tracks their load.
 
 Source: Karger & Ruhl 2004 and Mitzenmacher 2001 on least-loaded choice; Efraimidis & Spirakis 2006 for weighted
-samples without replacement; Twitter Finagle's "peak EWMA" for what ADAPTIVE weighs (latency times what is under way).
+samples without replacement; Twitter Finagle's "peak EWMA" for the cost in ADAPTIVE (latency times requests in flight).
 """
 
 from __future__ import annotations

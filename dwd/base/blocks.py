@@ -6,7 +6,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId, LayoutEpoch
 
 PLACEMENT_FIRST = 8
-"""Bytes [8, 10) of a block id are its 16 placement bits, big-endian."""
+"""The offset of the 16 placement bits in a block ID. They occupy bytes 8 and 9, big-endian."""
 UNNAMED = BlockId(b"")
 DEPOT_MARK = "depot-"
 """The profile prefix of blocks in a remote tier (dwd.blocks.placement.core.remote_tiers)."""
@@ -14,7 +14,7 @@ DEPOT_MARK = "depot-"
 
 @frozen
 class Handoff:
-    """Fragment `index` lives on `device` instead of where the layout puts it."""
+    """Records that fragment `index` is stored on `device` instead of the device that the layout assigns."""
 
     index: int
     device: DeviceId
@@ -60,7 +60,7 @@ class StoredBlock:
 
 @frozen
 class BundleMember:
-    """The bytes of one small object in a bundle, the block that it shares with others. They begin at `start`.
+    """The location of a small object in a bundle, which is a block that several objects share. `start` is its offset.
 
     The other fields mean what they do in `StoredBlock`. `block` is the member's ID, empty until its shard stores it.
     """
@@ -74,7 +74,7 @@ class BundleMember:
 
     @property
     def plain_length(self) -> int:
-        """Returns how many bytes of the object it holds."""
+        """The object's size before compression and encryption."""
         return self.plain if self.packing else self.length
 
 

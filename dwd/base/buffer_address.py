@@ -5,7 +5,7 @@ from __future__ import annotations
 import ctypes
 
 _PyBuffer = ctypes.c_size_t * 16
-"""Has room for a `Py_buffer`, whose first field is the address."""
+"""An array that is large enough for CPython's `Py_buffer` struct, whose first field is the buffer's address."""
 _get_buffer = ctypes.PYFUNCTYPE(ctypes.c_int, ctypes.py_object, ctypes.c_void_p, ctypes.c_int)(
     ("PyObject_GetBuffer", ctypes.pythonapi)
 )

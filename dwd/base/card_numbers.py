@@ -1,10 +1,10 @@
 """Finds and masks the numbers of payment cards (primary account numbers, PANs).
 
-A number counts when an issuer uses its range and length, its Luhn digit is right, and it is written as cards are:
-plain, or in the usual groups with spaces or hyphens.
+A card number must have a prefix and length that an issuer uses, and a valid Luhn digit. It must also be written either
+without separators, or in the usual groups with spaces or hyphens.
 
 Source: ISO/IEC 7812-1 (Luhn digit); PCI DSS 4.0.1, 3.4.1 (at most the issuer's digits and the last four are shown).
-Hazard: some 2 in 100 random numbers of 16 digits pass for a card's.
+Hazard: about 2 in 100 random 16-digit numbers are mistaken for card numbers.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from collections.abc import Iterator
 CHARACTERS_MAX = 23
 """The longest written form: 19 digits in five groups."""
 CONTEXT = 2
-"""The number of characters on each side that decide whether digits stand alone."""
+"""The number of characters needed on each side of a match to tell that it is not part of a longer token."""
 
 _RANGES = (
     # From and to these first four digits, and the lengths that are in use.
@@ -50,7 +50,7 @@ _SHAPES_OF_CARDS = (b"0" * 14, b"0000-0000-0000-0000", b"0000-000000-0000")
 
 
 def is_card_number(digits: str) -> bool:
-    """Returns whether an issuer could have given out these digits."""
+    """Returns whether the digits have a known issuer's prefix and length, and a valid Luhn check digit."""
     issuer, length = digits[:4], len(digits)
     if not any(first <= issuer <= last and length in lengths for first, last, lengths in _RANGES):
         return False

@@ -17,7 +17,7 @@ PIECE_BYTES = 64 * 1024
 CALL_BYTES_MAX = 64 * PIECE_BYTES
 
 Routine = Callable[[int, int, int], int]
-"""Continues a checksum over the bytes at an address. It takes the checksum, the address and the size."""
+"""A function that extends a checksum over raw memory. Its arguments are the checksum, an address and a size."""
 
 _extend: Callable[[int, object], int] = google_crc32c.extend
 _piece_at = (ctypes.c_ubyte * PIECE_BYTES).from_address

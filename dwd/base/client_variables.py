@@ -12,7 +12,7 @@ STALE = ("AWS_PROFILE", "AWS_SESSION_TOKEN", "AWS_ENDPOINT_URL_S3")
 
 
 def s3_variables(s3: Mapping[str, str]) -> dict[str, str]:
-    """Returns the variables for the entry "s3" of a cluster.json. They hold the secret key."""
+    """Returns the AWS environment variables for the "s3" entry of a cluster.json. They include the secret key."""
     return {
         "AWS_ACCESS_KEY_ID": s3["access_key"],
         "AWS_SECRET_ACCESS_KEY": s3["secret_key"],

@@ -39,7 +39,10 @@ class Problem:
 
 
 def suggest(word: str, choices: Iterable[str], otherwise: str = "") -> str:
-    """Returns a hint with the closest choice, or else `otherwise`, or else all choices."""
+    """Returns a "did you mean" hint for a misspelled word.
+
+    If no choice is close, it returns `otherwise`. If that is empty, it returns a hint that lists all choices.
+    """
     by_lowercase = {choice.lower(): choice for choice in choices}
     if closest := get_close_matches(word[:100].lower(), by_lowercase, n=1):
         return f"did you mean {by_lowercase[closest[0]]}?"

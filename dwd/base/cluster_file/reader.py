@@ -19,7 +19,7 @@ _SOURCES = ("from_env", "from_file")
 
 
 class ClusterFiles:
-    """The entries of some files, by section and name."""
+    """The merged entries of one or more cluster files, keyed by section and name."""
 
     def __init__(self) -> None:
         self.sections: dict[str, dict[str, Any]] = {}
@@ -109,7 +109,10 @@ class ClusterFiles:
 
 
 def read_files(sources: Iterable[user_files.Source]) -> ClusterFiles:
-    """Reads files, folders with their subfolders, and "-". Raises InvalidArgument."""
+    """Reads and merges cluster files. Raises InvalidArgument.
+
+    Each source is a file, a folder to search recursively, or "-" for standard input.
+    """
     files = ClusterFiles()
     for source in sources:
         if not source:  # it would name the working directory

@@ -1,4 +1,4 @@
-"""Lifecycle, CORS and website configurations in the form that the AWS CLI uses, and their XML.
+"""Models lifecycle, CORS and website configurations in the AWS CLI's JSON form, and converts them to S3's XML.
 
 The models check only the shape. The parsers of the S3 API check the rest.
 """
@@ -22,7 +22,7 @@ LIST_ITEMS = {
     "Tags": "Tag",
     "Transitions": "Transition",
 }
-"""The element that XML repeats for each item of a list."""
+"""Maps the name of each list field to the name of the XML element that is repeated for its items."""
 
 
 def _refuse_boolean(value: object) -> object:

@@ -37,7 +37,8 @@ _open = gauge("dwd.rpc.server.open_calls", "Calls in progress", "{call}", needed
 class _ByName:
     """A server proxy that makes generated code add only generic handlers, which are looked up by name.
 
-    gRPC keeps a task for each registered method, and waits for all of them again whenever a call comes.
+    This avoids the cost of registered methods: gRPC keeps a task for each, and waits on all of those tasks again for
+    every call.
     """
 
     def __init__(self, server: grpc.aio.Server) -> None:
@@ -61,7 +62,7 @@ class RpcServer:
         identify: Callable[[bytes], Peer] | None = None,
         bearers: Bearers | None = None,
     ) -> None:
-        """`address` is `host:port`, and port 0 lets the system choose.
+        """Creates a server for `address`, given as `host:port`. With port 0, the system chooses the port.
 
         `identify` maps certificates to peers, for callers outside this cluster. With `bearers`, callers present tokens
         instead of certificates.
@@ -112,7 +113,7 @@ class RpcServer:
         Raises Unavailable if the port is in use, and InvalidArgument for any other failure to listen.
         """
         try:
-            port = self._server.add_secure_port(self._address, self._credentials())
+            port = self._server.add_secure_port(self._address, self._build_credentials())
         except RuntimeError as error:
             raise diagnose_listen_failure(self._address) from error
         await self._server.start()
@@ -169,10 +170,10 @@ class RpcServer:
 
     @property
     def streams(self) -> int:
-        """Streams being served."""
+        """The number of streams being served."""
         return self._live.streams
 
-    def _credentials(self) -> grpc.ServerCredentials:
+    def _build_credentials(self) -> grpc.ServerCredentials:
         return grpc.dynamic_ssl_server_credentials(
             _build_tls_config(self._credential),
             self._pop_new_config,  # type: ignore[arg-type]  # None is allowed, the stubs forget it

@@ -1,6 +1,6 @@
 """Serves one peer over one stream. Requests run concurrently, and responses are sent as they become ready.
 
-All responses from one event loop iteration are sent in one message. A request has a task only if its handler starts one.
+Responses from one event loop iteration are sent in one message. A request has a task only if its handler starts one.
 """
 
 from __future__ import annotations

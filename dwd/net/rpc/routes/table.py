@@ -1,13 +1,14 @@
-"""Chooses the route to each node. It sends no probes while all nodes respond.
+"""Chooses the network route to each node. It sends no probes while all nodes respond.
 
-An unresponsive node is probed on a new connection. The probe spans many packets in both directions, because pings pass
-links that lose everything else. If it stalls, other routes are probed in parallel. The route changes only if another
-works while the current route still fails. So a slow or newly started node keeps its route.
+An unresponsive node is probed on a new connection. The probe spans many packets in both directions, because a small
+ping can cross a link that loses all other traffic. If the probe stalls, other routes are probed in parallel. The route
+changes only if another route works while the current one still fails. A slow or newly started node therefore keeps its
+route.
 
-A node with a merely lossy link also keeps its route. A change ends every call, and new connections suffer most from
-packet loss.
+A node with a merely lossy link also keeps its route. Changing the route would end every call, and new connections
+suffer most from packet loss.
 
-Invariant: no route leads through a node whose own route leads through its target.
+Invariant: routes have no cycles. If node A is reached through node B, then B is never reached through A.
 """
 
 from __future__ import annotations
@@ -43,21 +44,25 @@ HEAD_START_SECONDS = 0.25
 Once an alternative works, the current route also gets at least this long to succeed.
 """
 LOOK_SECONDS = 0.05
-"""How often a search checks whether an intermediary's own route has changed."""
+"""How often the search for a route checks whether the route to a relay node has changed."""
 INTERMEDIARIES_AT_ONCE = 3
 LOSSY_TESTS = 3
-"""A route whose open connection works is abandoned only after this many additional new connections fail."""
+"""The number of extra new connections to try before abandoning a route whose existing connection still works."""
 PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX = 1.0, 16.0
 """The pause between tests of an unresponsive node. It doubles while no route is found."""
 OVERLOADED_SECONDS = 30.0
-"""How long the open connection is probed, before any new one, while either node is overloaded.
+"""The timeout for probing the existing connection while either node is overloaded.
 
-New handshakes would starve the open connection. If the link is really broken, its pings fail much sooner.
+No new connection is tried until that probe fails, because new handshakes would starve the existing connection. If the
+link is really broken, keepalive pings fail long before this timeout.
 """
 RETURN_SECONDS, RETURN_TESTS = 2.0, 3
-"""The interval for testing the direct route during a detour, and the consecutive successes needed to return."""
+"""How often the direct route is probed while a detour is in use, and how many successes in a row restore it."""
 POOR_PEERS, POOR_SECONDS = 3, 10.0
-"""A node blames its own links if, within POOR_SECONDS, detours were faster to POOR_PEERS peers or to most peers."""
+"""The thresholds at which a node concludes that its own network links are at fault.
+
+It does so if, within POOR_SECONDS, a detour beat the current route to POOR_PEERS peers, or to most of its peers.
+"""
 
 _log = structlog.get_logger("dwd.rpc")
 
@@ -68,7 +73,7 @@ class Route:
 
     via: NodeId | None = None
     small_packets: bool = False
-    """Connects directly with small packets, because the path MTU is smaller than that of the two nodes."""
+    """Whether to connect directly with small packets, because the path's MTU is below the two nodes' MTU."""
 
     @property
     def kind(self) -> str:
@@ -83,7 +88,7 @@ class _Peer:
     route: Route = DIRECT
     tunnel: Tunnel | None = None
     failures: int = 0
-    """Tests in a row that found no route."""
+    """The number of consecutive searches that found no working route."""
     tested_at: float = float("-inf")
     poor_at: float = float("-inf")
     """When a detour was last faster than the present route."""
@@ -97,8 +102,10 @@ class _Peer:
 
 
 class Routes:
-    """The routing table, which serves as the `Directory` of its `channels`. `direct` supplies the nodes' real
-    addresses.
+    """The table of routes to other nodes.
+
+    `channels` looks up its addresses here, and gets a local tunnel's address for a node that needs a detour. `direct`
+    supplies the nodes' real addresses.
     """
 
     def __init__(
@@ -128,7 +135,9 @@ class Routes:
         return {node: peer.route for node, peer in self._peers.items() if peer.route != DIRECT}
 
     def has_poor_links(self) -> bool:
-        """Returns whether the fault is probably at this node's end."""
+        """Returns whether this node's own links are probably faulty, because detours were recently faster to many
+        peers.
+        """
         since, others = self._clock.monotonic() - POOR_SECONDS, sum(node != self._own for node in self._members())
         return sum(peer.poor_at >= since for peer in self._peers.values()) >= min(POOR_PEERS, others // 2 + 1)
 
@@ -230,7 +239,7 @@ class Routes:
 
             first = start_test(current)
             tests, paths = {first: (current, self._clock.monotonic())}, {self._path(current)}
-            if await _first_success([first], HEAD_START_SECONDS):
+            if await _wait_for_success([first], HEAD_START_SECONDS):
                 return current
             still_open = tasks.spawn(self._still_answers(node, ChannelKind.BULK, TEST_SECONDS), name="test")
             detour_works = tasks.spawn(self._is_working_detour(node, current), name="test")
@@ -240,13 +249,13 @@ class Routes:
                     if (path := self._path(route)) not in paths:
                         paths.add(path)
                         tests[start_test(route)] = route, self._clock.monotonic()
-                winner = await _first_success(tests, LOOK_SECONDS)
+                winner = await _wait_for_success(tests, LOOK_SECONDS)
                 if winner is None and all(task.done() and not task.result() for task in tests):
                     return current if await detour_works else None
             route, began = tests[winner]
             grace = max(HEAD_START_SECONDS, 2 * (self._clock.monotonic() - began))
             is_far = len(self._path(route)) > len(self._path(current)) + 1  # a long detour does not win by chance
-            if route == current or (not is_far and await _first_success([first, start_test(current)], grace)):
+            if route == current or (not is_far and await _wait_for_success([first, start_test(current)], grace)):
                 return current
             worked = {route for task, (route, _) in tests.items() if task.done() and task.result()}
             best = next(route for route in routes if route in worked)
@@ -254,12 +263,15 @@ class Routes:
                 peer.poor_at = self._clock.monotonic()
                 self._notify_watchers()
             is_lossy = still_open.done() and still_open.result()
-            if is_lossy and await _first_success([first, *map(start_test, [current] * LOSSY_TESTS)], TEST_SECONDS):
+            if is_lossy and await _wait_for_success([first, *map(start_test, [current] * LOSSY_TESTS)], TEST_SECONDS):
                 return current
             return best
 
     def _list_alternatives(self, node: NodeId, present: Route, failures: int) -> list[Route]:
-        """Returns alternative routes, best first. Intermediaries rotate, since any of them may lack the link too."""
+        """Returns the alternative routes to a node, best first.
+
+        Each failed search moves on to other relay nodes, because a relay may be unable to reach the node too.
+        """
         troubled = {member for member, peer in self._peers.items() if peer.failures or peer.route != DIRECT}
         usable = [via for via in self._members() if via != self._own and node not in self._hops_of(Route(via=via))]
         usable.sort(key=lambda via: (via in troubled, via ^ node ^ self._own))  # each pair has an order of its own
@@ -349,7 +361,7 @@ async def _echo(channel: grpc.aio.Channel, seconds: float, *, suspected: bool = 
             raise
 
 
-async def _first_success(tests: Iterable[asyncio.Task[bool]], seconds: float) -> asyncio.Task[bool] | None:
+async def _wait_for_success(tests: Iterable[asyncio.Task[bool]], seconds: float) -> asyncio.Task[bool] | None:
     waiting = set(tests)
     with suppress(TimeoutError):
         async with asyncio.timeout(seconds):

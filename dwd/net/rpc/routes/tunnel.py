@@ -92,7 +92,7 @@ class Tunnel:
 
 
 class SocketPipe:
-    """Implements `Pipe`."""
+    """Adapts a connected socket to the `Pipe` interface."""
 
     def __init__(self, connection: socket.socket) -> None:
         connection.setblocking(False)
