@@ -49,7 +49,7 @@ class Algorithm:
     protects: bool = True
     """Whether security depends on it. If not, it serves only for identifiers or checksums."""
     spelled: tuple[str, ...] = ()
-    """Its names in Python, in lower case."""
+    """The lowercase identifiers by which Python code refers to the algorithm."""
     only_in: tuple[str, ...] = ()
     """The only modules that may use it for security although `protects` is false."""
 

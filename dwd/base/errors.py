@@ -64,7 +64,10 @@ class PermissionDenied(DwError):
 
 
 class SafetyRefused(DwError):
-    """Data or quorum would be at risk; the message names the reason, the hint the override."""
+    """The operation was refused because it would endanger data or quorum.
+
+    The message gives the reason, and the hint says how to override the refusal.
+    """
 
 
 class Busy(DwError):
@@ -115,7 +118,7 @@ class StorageFailed(DwError):
 
 
 class NoSpace(StorageFailed):
-    """The device reached its reserve. Reads, deletes and repair go on."""
+    """The device has no free space beyond its reserve. Reads, deletes and repair still work."""
 
     retryable = True
 

@@ -1,4 +1,7 @@
-"""Escapes users' text for people and for shells. `docs/design/dwctl.md` names the escaper of every other output."""
+"""Escapes user-supplied text for display and for shell commands.
+
+`docs/design/dwctl.md` lists the escaping function for every other kind of output.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ from collections.abc import Callable
 
 _CONTROLS = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")
 _BLANKS = re.compile(r"[\u034f\u115f\u1160\u17b4\u17b5\u3164\uffa0\ufe00-\ufe0f\U000e0100-\U000e01ef]")
-"""Python calls these characters printable, but they show nothing."""
+"""Matches characters that are invisible although `str.isprintable` accepts them."""
 MODIFIERS = re.compile(r"[\u200c\u200d\ufe00-\ufe0f\U000e0100-\U000e01ef]")
 """Matches joiners and variation selectors.
 
@@ -45,7 +48,7 @@ def escape_lines(text: str) -> str:
 
 
 def escape_json_text(text: str) -> str:
-    """Escapes like `escape_invisible`, in such a way that JSON keeps its value."""
+    """Escapes invisible characters in JSON text. It uses JSON escapes, so the parsed value does not change."""
     return escape_invisible(text, keep="\n", escape=lambda character: json.dumps(character)[1:-1])
 
 

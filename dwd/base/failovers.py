@@ -9,7 +9,7 @@ from dwd.base.ids import RegionId
 
 
 class FailoverKind(StrEnum):
-    """How clients leave a region."""
+    """The kind of failover that moves clients away from a region."""
 
     PLANNED = "planned"
     BACK = "back"
@@ -35,7 +35,10 @@ class Risk:
     operations: int = 0
     bytes: int = 0
     rpo_ms: int = 0
-    """The time from the oldest of these writes until the region was lost, or until it accepted the last one."""
+    """The time span of these writes.
+
+    It runs from the oldest write until the region was lost, or until the region accepted the last write.
+    """
     is_measured: bool = False
     """Whether the region counted these writes after it recovered.
 
@@ -48,7 +51,7 @@ class Failover:
     """One move of clients from `source` to `target`. Times are by the clock of the region that ran it."""
 
     name: str
-    """Identifies the region that ran the failover, and the job there."""
+    """The failover's name, which identifies the region that ran it and that region's job."""
     manner: FailoverKind
     source: RegionId
     target: RegionId
@@ -83,7 +86,7 @@ class Partition(StrEnum):
     """Fewer than half of the regions are unreachable, so this side has a majority."""
     SPLIT = "split"
     ISOLATED_MAJORITY = "isolated-majority"
-    """More than half are out of reach."""
+    """More than half of the regions are unreachable."""
     UNKNOWN = "unknown"
 
     @property

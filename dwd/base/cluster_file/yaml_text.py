@@ -1,4 +1,4 @@
-"""Reads YAML with the line of each key, and writes it.
+"""Parses and formats YAML. The parser also records the line number of each key.
 
 Unlike in YAML 1.1, `on`, `no`, `010`, `1.10` and dates are text, so no name or tag is changed by reading it.
 """

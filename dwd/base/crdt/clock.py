@@ -1,13 +1,13 @@
-"""Defines dots, which identify writes, and version vectors, which record the writes that each had seen.
+"""Defines dots, the unique timestamps of writes, and version vectors, which record the earlier writes that a write saw.
 
     dot   [48 bits Unix ms][8 bits counter][8 bits number of the region]
 
 A dot is a timestamp that no other region can make. So dots order all writes, by time and then by region, and name
-versions in every region alike. A vector is the newest dot of each region, sorted by region. No region has the
-number 0: that entry says up to which write the key was deleted (`dwd.base.crdt.resolutions.mark_for_deletion`).
+a version identically in all regions. A vector holds the newest dot of each region, sorted by region. Region number 0
+is reserved: its entry records the key's newest deleted write (`dwd.base.crdt.resolutions.mark_for_deletion`).
 
-Invariant: a dot is above every dot that its maker had made or merged. So a write wins over all that it has seen, even
-where its region's clock is behind.
+Invariant: a new dot exceeds all dots that its region has created or merged. A write thus beats every write it saw, even
+if its region's clock is behind.
 Source: Kulkarni et al. 2014, "Logical physical clocks"; Almeida et al. 2014, "Scalable and accurate causality
 tracking".
 """
@@ -28,12 +28,12 @@ Vector = tuple[Stamp, ...]
 
 
 def dot_at(stamp: int, region: RegionId) -> Stamp:
-    """Returns the region's dot for a plain timestamp, such as that of a write that predates dots."""
+    """Converts a plain timestamp to a write ID (dot) of `region`, for example for a write made before dots existed."""
     return Stamp(stamp & ~REGION_ID_MAX | region)
 
 
 def lowest_dot(region: RegionId) -> Stamp:
-    """Returns a dot of the region that is below those of all writes."""
+    """Returns a write timestamp (dot) of the region that is lower than that of any real write."""
     return dot_at(1 << REGION_BITS, region)
 
 
@@ -57,7 +57,7 @@ def vector_of(dots: Iterable[Stamp]) -> Vector:
 
 
 def covers(vector: Vector, dot: Stamp) -> bool:
-    """Returns whether the vector has seen the write."""
+    """Returns whether the version vector includes the write with the timestamp `dot`."""
     return any(region_of(entry) == region_of(dot) and entry >= dot for entry in vector)
 
 

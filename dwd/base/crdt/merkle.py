@@ -1,10 +1,12 @@
 """Computes Merkle digests that show whether and where two regions' data differ.
 
-A key belongs to one of `LEAVES` leaves by its hash, so regions agree on leaves however their shards are cut. A leaf's
-digest is the sum of those of its versions: a write changes it without reading the others, and shards add theirs up.
-Tombstones count for nothing, because regions collect them at different times.
+A key's hash assigns it to one of `LEAVES` leaves, so regions agree on the leaves even if their shard boundaries differ.
+A leaf's digest is the sum of the digests of its object versions. A write can therefore update it without reading other
+versions, and the sums of several shards can be added. Tombstones are excluded, because regions garbage-collect them at
+different times.
 
 Hazard: sums detect accidental differences, but not a malicious region.
+
 Source: Bellare and Micciancio 1997, "A new paradigm for collision-free hashing" (AdHash).
 """
 

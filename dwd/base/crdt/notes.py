@@ -1,9 +1,11 @@
-"""An observed-remove map of names to texts: the tags and locks of a version, or the settings of a bucket.
+"""Implements an observed-remove map of strings. It stores an object version's tags and locks, or a bucket's settings.
 
-An edit removes only the entries (notes) that it has seen. So concurrent edits of different names both hold, and setting
-a name wins over removing it. Concurrent values of one name stand side by side until an edit has seen them all.
+An edit removes only the entries (notes) that it has seen. Concurrent edits of different names therefore both take
+effect, and setting a name wins over concurrently removing it. Concurrent values of one name are all kept until an edit
+that has seen them all replaces them.
 
-Most versions are never edited. They have `UNEDITED`, which takes no room and loses every merge.
+Most versions are never edited. Their map is `UNEDITED`, which takes no space. Merging it with another map gives that
+other map.
 
 Source: Bieniusa et al. 2012, "An optimized conflict-free replicated set".
 """
@@ -39,7 +41,7 @@ class Notes:
     seen: Vector = ()
 
     def values(self, name: str) -> tuple[str, ...]:
-        """Returns the values of a name, the latest last."""
+        """Returns all concurrent values of a name, oldest first."""
         return tuple(note.value for note in self.kept if note.name == name)
 
 

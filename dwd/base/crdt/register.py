@@ -1,9 +1,11 @@
-"""Implements the last-writer-wins register of an object version, with the history that each write had seen.
+"""Implements the last-writer-wins register of an object version. Each write records which earlier writes it had seen.
 
-The write with the highest rank wins. Vectors do not decide that: they tell whether the winner knew what it replaces.
+The write with the highest rank wins. Version vectors do not choose the winner. They only show whether the winner had
+seen the write that it replaces.
 
-Invariant: a write keeps the vector that it was made with. If merges joined vectors, a winner would reach the
-loser's region claiming to have seen the loser, whose bytes would then be lost without a conflict record.
+Invariant: a write keeps the vector that it was made with. If merging combined the vectors, a winner would reach the
+loser's region claiming to have seen the loser. The loser's data would then be lost without a conflict record.
+
 Source: Shapiro et al. 2011, "A comprehensive study of convergent and commutative replicated data types", 3.2.1.
 """
 
@@ -44,7 +46,7 @@ class Replacement:
 
 @frozen
 class Register:
-    """A write, or with `deleted` a tombstone."""
+    """The replication state of one write. If `deleted` is set, the write is a tombstone."""
 
     dot: Stamp
     vector: Vector = ()
@@ -52,10 +54,13 @@ class Register:
     deleted: bool = False
     notes: Notes = UNEDITED
     lost_to: Stamp = NO_DOT
-    """In a conflict record, the first write of a client that displaced this one."""
+    """The timestamp of the first client write that beat this write. It is set in conflict records."""
     ruling: Ruling | None = None
     replacement: Replacement | None = None
-    """Set in a conflict record's tombstone. A region must have this write before it drops the record."""
+    """The write that now holds the losing version's content. It is set in the tombstone of a conflict record.
+
+    A region must have received that write before it drops the record.
+    """
 
     @property
     def client_dot(self) -> Stamp:
@@ -67,7 +72,10 @@ class Register:
 
     @property
     def rank(self) -> tuple[Stamp, Stamp]:
-        """The order among competing writes. A resolution ranks just above its winner, and below later client writes."""
+        """The sort key that decides which of two competing writes wins.
+
+        A conflict resolution ranks just above the winning write that it replaces, and below later client writes.
+        """
         return self.client_dot, self.dot
 
     @property
@@ -105,5 +113,7 @@ def needs_content(here: Register | None, there: Register) -> bool:
 
 
 def displaces(winner: Register, loser: Register) -> bool:
-    """Returns whether the winner replaces something that its writer had not seen: a conflict."""
+    """Returns whether two writes conflict: `winner` outranks `loser` without having seen it, and `loser` is not a
+    deletion.
+    """
     return not loser.deleted and winner.rank > loser.rank and not covers(winner.vector, loser.dot)

@@ -1,10 +1,12 @@
-"""Builds resolution writes, by which a conflict strategy replaces the winner of a conflict.
+"""Builds resolutions: the writes with which a conflict strategy replaces the winner of a conflict.
 
-A resolution has its own dot, but ranks as the client write beneath it, however late it is made. So every write or
-deletion that beats the winner also beats the resolution, even one that is still in flight from another region.
+A resolution has its own timestamp (dot), but it ranks like the client write that it replaces, however late it is made.
+Every write or deletion that beats the winner therefore also beats the resolution, even one that is still in flight from
+another region.
 
-A client's deletion of the conflicting version may lose to the same winner. It then leaves a trace among the key's
-conflict records. No resolution restores what a trace has seen, and one that came too early is retracted.
+A client may delete the losing version, and that deletion may lose to the same winner. The deletion then leaves a
+tombstone, called a trace, among the key's conflict records. A resolution never restores a version that a trace has
+seen. A resolution that did so before the trace arrived is retracted.
 """
 
 from __future__ import annotations
@@ -48,7 +50,10 @@ def expire(current: Register, dot: Stamp) -> Register:
 
 
 def mark_for_deletion(current: Register) -> Register:
-    """Marks the vector of a write that is about to be deleted. Its tombstone and all later writes inherit the mark."""
+    """Returns `current` with an entry in its version vector that says that it is being deleted.
+
+    Call it before the deletion. The tombstone and all later writes inherit the entry.
+    """
     return replace(current, vector=vector_of((*current.vector, dot_at(current.dot, _DELETIONS))))
 
 
@@ -74,7 +79,7 @@ def has_seen(register: Register, dot: Stamp) -> bool:
 
 
 def holds_restored_version(register: Register) -> bool:
-    """Returns whether the register holds a conflicting version instead of the winner."""
+    """Returns whether the register is a resolution that restored a conflict's losing version in place of the winner."""
     return not register.deleted and origin_of(register) != register.client_dot
 
 
@@ -84,7 +89,7 @@ def replaces_client_write(ruling: Register, current: Register) -> bool:
 
 
 def has_missed_edits(ruling: Register, winner: Register) -> bool:
-    """Returns whether a strategy replaced this winner without having seen all edits of its tags and access."""
+    """Returns whether the resolution `ruling` replaced `winner` without having seen all its tag and access edits."""
     replaces = not ruling.deleted and ruling.client_dot == winner.client_dot
     return replaces and not all(covers(ruling.vector, dot) for dot in winner.notes.seen)
 

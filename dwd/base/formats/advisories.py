@@ -1,4 +1,4 @@
-"""The terms and defaults of scans for vulnerabilities, which dwctl's options and a node's settings share."""
+"""Defines the severities and defaults of vulnerability scans, for both dwctl's options and node settings."""
 
 from enum import StrEnum
 
@@ -6,7 +6,7 @@ OSV_URL = "https://api.osv.dev/v1"
 OSV_DUMP_URL = "https://osv-vulnerabilities.storage.googleapis.com/PyPI/all.zip"
 NVD_URL = "https://services.nvd.nist.gov/rest/json/cves/2.0"
 DATABASE_DAYS_MAX = 14
-"""An older database is stale, unless the operator allows more."""
+"""The default age in days beyond which a vulnerability database counts as stale."""
 
 
 class Severity(StrEnum):

@@ -1,1 +1,1 @@
-"""The values of the audit log and their encodings, which the daemon and the offline verifier share."""
+"""The audit log's data types and their encodings, which the daemon and the offline verifier share."""

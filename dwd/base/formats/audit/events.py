@@ -73,7 +73,7 @@ class AuditEvent:
     """The key of the object, or the name of whatever else was acted on."""
     request_id: str = ""
     code: str = ""
-    """The code of the error, unless the outcome is good."""
+    """The error code, if the action failed or was refused."""
     purpose: str = ""
     before: str = ""
     after: str = ""

@@ -29,7 +29,7 @@ _LEAF_HEAD = struct.Struct(">xBQQQ32s")
 @fast_dataclass
 class Record:
     sequence: int
-    """Starts at 1 and has no gaps."""
+    """The record's position in the log. The numbering starts at 1 and has no gaps."""
     stamp: Stamp
     """When the audit log accepted the record. Stamps never decrease, although event times may."""
     node: NodeId

@@ -1,9 +1,9 @@
-"""A root is the cluster's signed statement about a run of records. These bytes are signed with Ed25519:
+"""Defines roots: signed checkpoints that each cover a range of audit records. These bytes are signed with Ed25519:
 
     "dwd audit root 1", newline | 32 bytes cluster | u64 number | u64 first | u64 last | u64 stamp
     | 32 bytes tree | 32 bytes head | 32 bytes previous                                    numbers are big-endian
 
-Invariant: roots leave no record out. Each begins right after the last record of the one before, and names its digest.
+Invariant: roots leave no gaps. Each root starts right after the previous root's range, and includes that root's digest.
 """
 
 from __future__ import annotations
