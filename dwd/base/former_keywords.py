@@ -1,4 +1,4 @@
-"""Keeps callers and subclasses working that use the parameters of earlier releases."""
+"""Provides backward compatibility for callers and subclasses that use the parameters of earlier releases."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ Method = TypeVar("Method", bound=Callable[..., object])
 
 
 def accept_former_keywords(**current_names: str) -> Callable[[T], T]:
-    """Decorates a class or a synchronous function. The arguments have the form FORMER="CURRENT"."""
+    """Returns a decorator that lets a class or a synchronous function accept the former names of its keywords.
+
+    Pass each rename as FORMER="CURRENT".
+    """
 
     def decorate(target: T) -> T:
         if not isinstance(target, type):

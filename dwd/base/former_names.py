@@ -1,4 +1,7 @@
-"""Names that only programs of earlier releases use. They import them from the modules in `former_paths.txt`."""
+"""Defines names that only code written for earlier releases uses.
+
+Such code imports the names through the module paths in `former_paths.txt`.
+"""
 
 from __future__ import annotations
 

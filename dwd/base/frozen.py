@@ -1,10 +1,10 @@
-"""Declares frozen dataclasses that are cheap to define, or cheap to build.
+"""Provides two dataclass decorators: `frozen` speeds up imports, and `fast_dataclass` speeds up instantiation.
 
-`dataclasses` compiles six methods for each class, and a daemon defines over a thousand classes that it mostly never
-uses. Here `dataclasses` makes each method when it is first needed.
+`dataclasses` compiles six methods for each class. A daemon defines over a thousand classes and never uses most of them,
+so `frozen` delays generating each method until its first use.
 
-Hazard: a wrong declaration, such as a mutable default, is refused only then. A test tries every class.
-`InitVar`, `__hash__ = None` and `copy.replace` are not supported.
+Hazard: an invalid declaration, such as a mutable default, is also detected only at first use. A test therefore uses
+every class. `InitVar`, `__hash__ = None` and `copy.replace` are not supported.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _OPTIONS_BY_MEMBER: Mapping[str, tuple[str, ...]] = {
     "__dataclass_fields__": (),
     "__dataclass_params__": ("frozen",),
 }
-"""The options with which `dataclass` makes each member."""
+"""Maps each generated member to the `dataclass` options that are needed to generate it."""
 
 
 @overload

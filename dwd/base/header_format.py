@@ -36,12 +36,18 @@ def encode_header_parts(parts: HeaderParts) -> bytes:
 
 
 def tag_search_bytes(key: str, value: str) -> bytes:
-    """Returns a substring of the encoded headers of every object with this tag. False positives are possible."""
+    """Returns the bytes to search for in encoded headers to find objects with this tag.
+
+    Every object with the tag matches, but other objects may match too.
+    """
     return _encode_json({key: value})[1:-1]
 
 
 def origin_search_bytes(version: str) -> bytes:
-    """Returns the bytes that precede the timestamp in an imported version's headers. User text cannot contain them."""
+    """Returns the bytes to search for in encoded headers to find the object imported from source version `version`.
+
+    In the headers, the timestamp directly follows these bytes. Text supplied by a user cannot produce a match.
+    """
     return _encode_json({"origin": [version, 0]})[1:-3]
 
 

@@ -47,9 +47,9 @@ class Page:
 
 
 def build_help_page(name: str, command: Any) -> Page:
-    """Returns the page of a command whose whole name is like "dwctl bucket create".
+    """Builds a command's help page. `name` is the full command, such as "dwctl bucket create".
 
-    A command may give `Page.groups` as the "obj" of its context settings.
+    To list its subcommands under headings, a command sets "obj" in its context settings to a value for `Page.groups`.
     """
     visible = [param for param in command.params if not param.hidden]
     arguments = [param for param in visible if param.param_type_name == "argument"]

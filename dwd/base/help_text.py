@@ -9,11 +9,14 @@ from dwd.base.help_pages import Page, Rows
 from dwd.base.terminal import apply_style
 
 WIDTH_MAX = 160
-"""Longer lines of prose are hard to read."""
+"""The maximum width of help text, in columns. Longer lines of prose are hard to read."""
 TERM_CHARS_MAX = 26
-"""A longer term has its explanation on the next line."""
+"""The maximum length of an option, argument or command name that shares a line with its explanation.
+
+After a longer name, the explanation starts on the next line.
+"""
 STACKED_BELOW = 60
-"""On a narrower terminal every term has its explanation on the next line."""
+"""The terminal width below which every explanation starts on the line after its option, argument or command."""
 INDENT = "  "
 
 

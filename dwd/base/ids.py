@@ -19,7 +19,7 @@ LogIndex = NewType("LogIndex", int)
 LayoutEpoch = NewType("LayoutEpoch", int)
 ShardEpoch = NewType("ShardEpoch", int)
 JobId = NewType("JobId", int)
-"""The log index of the command that created the job, so IDs increase. It is displayed like j142."""
+"""A job's ID, displayed like j142. It is the log index of the command that created the job, so IDs increase."""
 RegionId = NewType("RegionId", int)
 """A region's number in its federation, starting at 1. It is never reused."""
 ClusterId = NewType("ClusterId", str)

@@ -1,9 +1,9 @@
 """Rewrites job arguments, such as rates and booleans, into the spellings that every release can parse.
 
-A job keeps its arguments as texts, and any node may have to run it, also after a rollback.
+A job stores its arguments as strings. Any node may have to run the job, even after a rollback to an older release.
 
-Hazard: a node checks rights and frameworks by a job's booleans. So `normalize_arguments` must come before those checks,
-and only `normalize_values` may come after them.
+Hazard: permission and compliance checks read a job's boolean arguments, so these must not change after the checks. Call
+`normalize_arguments` before the checks. Only `normalize_values` is safe afterward.
 """
 
 from __future__ import annotations
@@ -83,7 +83,7 @@ def normalize_arguments(kind: str, arguments: Mapping[str, str], now_unix_ms: in
 
 
 def normalize_choices(kind: str, arguments: Mapping[str, str]) -> dict[str, str]:
-    """Rewrites the booleans and choices that jobs read in one spelling only."""
+    """Converts boolean and choice arguments to the single spelling that the job accepts."""
     return _apply_rewrites(arguments, _WORDS.get(kind, {}))
 
 

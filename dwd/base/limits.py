@@ -17,13 +17,19 @@ BLOCK_BYTES = 4 * MIB
 PACKED_BLOCK_BYTES_MAX = BLOCK_BYTES + 4 * KIB
 """The maximum size of a block, including encryption overhead."""
 SMALL_BLOCK_BYTES = 128 * KIB
-"""A Reed-Solomon profile stores blocks below this as M+1 copies."""
+"""The block size below which a Reed-Solomon profile stores M+1 full copies. M is its number of parity fragments."""
 BLOCKS_PER_ROW_MAX = 1_000
 OBJECT_BYTES_MAX = 5 * TIB
 ORPHAN_GRACE_SECONDS = 24 * 3600
-"""Younger fragments never count as orphans. A block must get its first reference within half of this time."""
+"""The minimum age at which an unreferenced fragment counts as an orphan.
+
+A new block must get its first reference within half of this time.
+"""
 BLOCK_COPY_SECONDS_MAX = 180.0
-"""How long after starting to read a block a repair, profile change or rewrite may still write its fragments."""
+"""The time limit for copying a block in a repair, profile change or rewrite.
+
+It starts when the read of the block starts. No fragment may be written after it expires.
+"""
 CALL_SECONDS = 10.0
 """The default deadline of one call to a Raft group or to another node."""
 SLOW_LINK_SECONDS = 6 * 3600.0
@@ -34,7 +40,10 @@ SLOW_LINK_KEEPALIVE = (
     ("grpc.http2.ping_timeout_ms", 120_000),
     ("grpc.http2.max_pings_without_data", 0),
 )
-"""gRPC options for links where a ping waits behind megabytes. TCP gives up a lost host after the keepalive timeout."""
+"""The gRPC keepalive options for slow links, where a ping may be queued behind megabytes of data.
+
+TCP drops the connection to an unreachable host after the keepalive timeout.
+"""
 KEY_BYTES_MAX = 1_024
 LIST_PAGE_MAX = 1_000
 MESSAGE_BYTES_MAX = 8 * MIB
@@ -67,8 +76,8 @@ def ballast_bytes(total: int) -> int:
 PROCESS_BYTES = 512 * MIB
 """The peak memory of a daemon or gateway worker in docs/performance.md, rounded up."""
 DEVICE_PROCESS_BYTES = 192 * MIB
-"""An allowance for the process of a device: its idle memory, and its queues of reads and writes."""
+"""The memory budget of a device process. It covers idle memory and the queues of reads and writes."""
 SHARD_PROCESS_BYTES = 96 * MIB
-"""An allowance for a shard process, beyond the page caches that it takes over from the daemon."""
+"""The memory budget of a shard process, excluding the page caches that move there from the daemon."""
 SQL_BYTES_MIN = 768 * MIB
 """The memory that one query and the SQL cache use with default settings."""

@@ -1,7 +1,8 @@
-"""Notification rules of a bucket: which events go to which webhook.
+"""Defines a bucket's notification rules, which say which events go to which webhook.
 
-A webhook is a remote (`dwctl remote add`), named in S3's documents as arn:dwd:webhook:::NAME, with its path behind it
-where it has one: NAME/hooks/photos.
+A webhook is a registered remote (`dwctl remote add`). S3 documents refer to it as arn:dwd:webhook:::NAME. A path may
+follow the name, as in NAME/hooks/photos.
+
 Source: AWS PutBucketNotificationConfiguration, "Event notification types and destinations".
 """
 
@@ -18,9 +19,12 @@ from dwd.base.errors import Corrupt
 from dwd.base.frozen import frozen
 
 KIND = "notification"
-"""The bucket's document that holds its rules."""
+"""The document kind under which a bucket's notification rules are stored."""
 OUTBOX_VERSION = 19
-"""From this active version on, shards record every event. Before it, webhooks follow the change feed."""
+"""The first active version at which shards record every notification event.
+
+At earlier versions, notifications are derived from the change feed.
+"""
 _CURSOR_CHARACTERS_MAX = 64
 _EXACT_NAMES = b"\n"
 """A suffix that marks rules written since OUTBOX_VERSION. It is whitespace because 1.1 rejects unknown fields."""

@@ -1,13 +1,13 @@
-"""Parses numbers from clients and operators, limiting their value but not their digit count.
+"""Parses numbers from clients and operators. Any number of digits is accepted, and huge values are clamped.
 
-Hazard: AWS SDK for Java 1 asks for `bytes=5-9223372036854775806` when it means "to the end", and others pad with
-zeros. A limit on digits refuses both, or takes them for no number at all.
+Hazard: do not limit the number of digits. AWS SDK for Java 1 sends `bytes=5-9223372036854775806` to mean "to the end",
+and other clients pad with zeros. A limit would reject or ignore such numbers.
 """
 
 from __future__ import annotations
 
 NUMBER_MAX = 2**63 - 1
-"""Larger numbers are clamped to this. It exceeds every real quantity, so comparisons are unaffected."""
+"""The value to which larger numbers are clamped. It exceeds every real quantity, so comparisons are unaffected."""
 
 _DIGITS_MAX = len(str(NUMBER_MAX))
 _HEX_DIGITS = b"0123456789abcdefABCDEF"

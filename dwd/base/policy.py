@@ -11,7 +11,7 @@ AUTO = "auto"
 
 
 class Tier(IntEnum):
-    """The kind of customer whose data it is."""
+    """A customer tier: the service class that selects a bucket's default redundancy."""
 
     CLUSTER = 0
     """Uses the cluster's setting."""

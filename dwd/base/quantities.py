@@ -39,7 +39,10 @@ UNIT_SECONDS = {
 
 
 def parse_bytes(text: str) -> int:
-    """Returns the bytes of "4096", "1.5 TiB", "10G" (binary) or "10GB" (decimal). Raises InvalidArgument."""
+    """Parses a size such as "4096", "1.5 TiB", "10G" (binary) or "10GB" (decimal). Raises InvalidArgument.
+
+    The result is in bytes.
+    """
     if text.isdecimal() and len(text) < len(str(NUMBER_MAX)):  # settings are stored so, and are read often
         return int(text)
     match = _SIZE.fullmatch(_normalize_text(text))
@@ -56,7 +59,10 @@ def parse_bytes(text: str) -> int:
 
 
 def parse_rate(text: str) -> int:
-    """Returns the bytes a second of "50MiB", "50MiB/s", "400Mbit/s" or "400Mbps". Raises InvalidArgument."""
+    """Parses a rate such as "50MiB", "50MiB/s", "400Mbit/s" or "400Mbps" into bytes per second.
+
+    Raises InvalidArgument.
+    """
     size, per_second = _PER_SECOND.subn("", text.strip())
     if per_second and size.endswith("b") and not size.endswith("ib"):
         raise _size_error(
@@ -68,7 +74,7 @@ def parse_rate(text: str) -> int:
 
 @lru_cache(maxsize=256)
 def parse_duration(text: str) -> int:
-    """Returns the whole seconds of "90s", "1h30m", "2 weeks" or "P1D". Raises InvalidArgument."""
+    """Parses a duration such as "90s", "1h30m", "2 weeks" or "P1D" into whole seconds. Raises InvalidArgument."""
     seconds = parse_exact_seconds(text)
     if seconds.denominator != 1:
         raise _duration_error(f"{text[:40]!r} is not a whole number of seconds")

@@ -17,11 +17,14 @@ from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
 
 CLASSIFICATION = "classification"
-"""The kind of the document."""
+"""The document kind under which the control group stores a bucket's classification."""
 VERSION = 17
-"""The control group's version from which every node enforces the document."""
+"""The first active version of the control group at which every node enforces classifications."""
 RECORDS_VERSION = 19
-"""From this version on, classifications and frameworks outlive their bucket, and regions merge them entry by entry."""
+"""The first active version at which a bucket's classification and compliance frameworks survive its deletion.
+
+From this version on, regions also merge them entry by entry.
+"""
 RECORD_KIND = "classes"
 ALL_BUCKETS = "*"
 """The name of the record with the retentions and holds for all buckets."""
@@ -46,7 +49,10 @@ _RANKS = {DataClass.PUBLIC: 0, DataClass.INTERNAL: 1, DataClass.CONFIDENTIAL: 2,
 
 @frozen
 class Label:
-    """Gives a class to the objects under `prefix`; with a `tag` (name and value), only to those that carry it."""
+    """A rule that assigns a data class to the objects under `prefix`.
+
+    If `tag` (name and value) is set, the rule matches only objects with that tag.
+    """
 
     data_class: DataClass
     prefix: str = ""

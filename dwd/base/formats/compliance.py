@@ -96,7 +96,7 @@ class CheckFinding:
 
 
 class NotRefused(DwError):
-    """A self-test attempted the forbidden thing and was not refused. The check is violated."""
+    """Raised when a self-test attempts a forbidden operation and the cluster allows it. The check is then violated."""
 
 
 class Check(Protocol):

@@ -1,13 +1,14 @@
-"""The format of an evidence package, and its verification, which needs only the file and a public key.
+"""Defines the format of a compliance evidence package, and verifies a package using only a public key.
 
     a zip file:  MEMBER ... | manifest.json | manifest.sig | directory | comment
 
-The manifest names every other member with its size and its SHA-256. `manifest.sig` holds the Ed25519 signature of
-MANIFEST_PREFIX and the manifest. The comment, which is the file's end, is the seal: the signature of SEAL_PREFIX and
-the SHA-256 of all bytes before it, in hex. The manifest tells which member is wrong, and serves after unpacking. The
-seal leaves no byte where something could hide from one reader of zip files and not from another.
+The manifest lists every other member with its size and SHA-256. It shows which member was altered, and can still be
+checked after unpacking. `manifest.sig` holds the Ed25519 signature of MANIFEST_PREFIX followed by the manifest.
 
-Invariants: nothing is unpacked beyond a size that was signed, except the manifest, which has a limit of its own.
+The zip comment at the end of the file is a second signature in hex, called the seal. It signs SEAL_PREFIX followed by
+the SHA-256 of all preceding bytes. So nobody can add content that one zip reader ignores and another extracts.
+
+Invariants: no member is unpacked beyond its signed size. The manifest has no signed size, so it has a fixed limit.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ MEMBERS_MAX = 20_000
 MANIFEST_BYTES_MAX = 8 * MIB
 """The size limit of the manifest, and also of the zip file's directory."""
 _METHODS = (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED)
-"""zipfile unpacks the other methods without a bound on memory."""
+"""The accepted compression methods. zipfile does not limit its memory use when it unpacks other methods."""
 
 Signed = Callable[[bytes, bytes], bool]
 """Checks a message's signature against the pinned key."""

@@ -22,10 +22,10 @@ Python code examines only that last field, which keeps escaping fast for large o
 
 
 def escape_csv_formulas(records: str) -> str:
-    """Puts an apostrophe before each cell that begins like a formula. Takes whole records.
+    """Puts an apostrophe before each cell that begins like a formula. The input must consist of whole CSV records.
 
-    Numbers and a lone dash stay, unless quotes mark them as text. A cell with a semicolon or a tab is quoted, because
-    some spreadsheets split there too.
+    Unquoted numbers and an unquoted lone dash are left unchanged. A cell with a semicolon or a tab is quoted, because
+    some spreadsheets treat those characters as separators.
     """
     return _FIELDS.sub(_escape_field, records)
 
