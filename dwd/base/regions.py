@@ -110,7 +110,7 @@ class FederationConfig:
         ]
 
     def rank_failover_targets(self, region: Region) -> list[Region]:
-        """Returns the failover targets for `region`, best first."""
+        """Returns the regions to which `region` can fail over, best first."""
         targets = [target for target in self.regions if target.takes_writes and target.number != region.number]
         return sorted(
             targets,
@@ -161,7 +161,7 @@ class Federation:
         return None if last is None or last.is_risk_known else last
 
     def is_switching(self) -> bool:
-        """Returns whether a planned failover or failback has closed this region, and will open it again."""
+        """Returns whether this region temporarily rejects writes because a planned failover or failback is running."""
         return self.own.state is RegionState.DRAINING and any(
             failover.source == self.own.number
             and failover.outcome is Outcome.RUNNING

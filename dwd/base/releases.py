@@ -1,8 +1,9 @@
-"""The releases of dwd, and which of them may run in one cluster.
+"""Lists the releases of dwd, and defines which releases may run together in one cluster.
 
-A series is a release without its patch number. A binary opens the data of its own series and of every earlier one.
-Daemons that run side by side, as in a rolling upgrade, are of one series or of two neighbouring ones.
-Patches change no format and no version, so they need no finalising. docs/versions.md is written from this table.
+A series is a release without its patch number, such as 1.1. A binary opens the data of its own series and of all
+earlier series. Daemons that run together, as in a rolling upgrade, must belong to the same series or to two consecutive
+series. A patch release changes no format or active version, so it needs no finalization. docs/versions.md is generated
+from `SERIES`.
 """
 
 from __future__ import annotations
@@ -49,7 +50,7 @@ def parse_releases(names: Iterable[str]) -> tuple[Release, ...]:
 
 @frozen
 class Series:
-    """What all releases of one series have in common."""
+    """A release series: all releases with the same major and minor number."""
 
     name: str
     follows: str

@@ -10,7 +10,7 @@ from dwd.base.redaction import REDACTED, redact_text
 
 CHARACTERS_MAX = 200
 RANDOM_RUNS_SHARE = 0.45
-"""The number of runs per character from which a word looks random.
+"""The threshold, in runs per character, at which a word counts as random.
 
 A run is a sequence of only uppercase letters, only lowercase letters or only digits. Random text has about 0.6 runs per
 character, and names have about 0.3.

@@ -14,11 +14,14 @@ from dwd.base.regions import Federation, Region, RegionState
 from dwd.base.units import DAY_MS
 
 REPLICATION = "replication"
-"""The kind of the document."""
+"""The document kind under which a bucket's replication settings are stored."""
 SEEDED = "seeded"
-"""The kind of the region-local document that names the last completed seeding (initial copy)."""
+"""The document kind that records a bucket's last completed seeding, which is its initial copy to this region.
+
+The document is local to the region.
+"""
 RECENT_MS = 6 * DAY_MS
-"""A deletion younger than this still has its tombstone, with a day to spare."""
+"""The age up to which a deletion is sure to still have its tombstone. It includes a safety margin of one day."""
 _DECODED_MAX = 1_000
 
 
@@ -26,7 +29,7 @@ class Consistency(StrEnum):
     """Decides when a write is acknowledged and what a read sees."""
 
     EVENTUAL = "eventual"
-    """Reads take the nearest copy as it is."""
+    """Reads use the nearest copy, even if it is stale."""
     LOCAL = "local"
     """Reads see every write that their region has acknowledged."""
     QUORUM = "quorum"
@@ -54,7 +57,7 @@ class Strategy(StrEnum):
 
 
 class RpoGuard(StrEnum):
-    """What becomes of writes when lag threatens the recovery point objective."""
+    """How writes are restricted when replication lag threatens the recovery point objective (RPO)."""
 
     OFF = "off"
     SLOW = "slow"
@@ -95,7 +98,7 @@ class Replication:
     added: tuple[tuple[str, int], ...] = ()
     """The regions that became full replicas through a settings change, each with the change's time in Unix ms."""
     sources: tuple[str, ...] = ()
-    """The regions that were full replicas before, and may have objects that the regions in `added` lack."""
+    """The regions that were full replicas before a settings change. They may have objects that `added` regions lack."""
     moved_unix_ms: int = 0
     """When the bucket's regions or rules were last set."""
 
@@ -124,7 +127,10 @@ class Replication:
         )
 
     def seeding_name(self, region: Region, identity: int) -> str:
-        """Returns the name of the initial copy that brings the bucket to the region, or "" if none is needed."""
+        """Returns the name that identifies the bucket's initial copy (seeding) to the region, or "" if none is needed.
+
+        `identity` is the bucket's creation timestamp.
+        """
         joined = region.joined_unix_ms if stamp_ms(Stamp(identity)) < region.joined_unix_ms else 0
         if not (joined or self.added) or not identity or not self.is_full_replica(region):
             return ""

@@ -1,6 +1,6 @@
-"""Refuses an interpreter or a dependency that cannot work, before a command imports or touches anything else.
+"""Checks that the interpreter and dependencies are supported, before a command imports or changes anything else.
 
-The bounds are those of dwd's own metadata. Versions are read from the names of `.dist-info` directories, because
+Version bounds come from dwd's metadata. Versions are read from the names of `.dist-info` directories, because
 `importlib.metadata` would take longer than many commands of dwctl do.
 
 Hazard: this module runs on interpreters that dwd does not support, so it imports nothing of dwd and uses no new syntax.
@@ -19,7 +19,10 @@ from pathlib import Path
 
 PYTHON_MIN = (3, 11)
 OPTIONAL_MODULES = {"_ctypes": "ctypes", "_hashlib": "OpenSSL", "_ssl": "ssl", "pyexpat": "expat", "zlib": "zlib"}
-"""A build of Python leaves these modules out when their library is missing. dwd has no substitute for them."""
+"""The optional standard library modules that dwd cannot run without, with their display names.
+
+A Python build omits such a module if its C library is missing.
+"""
 EXIT_USAGE = 2
 
 _REQUIREMENT = re.compile(r"^Requires-Dist: ([\w.-]+) ?([<>=][^;\n]*)?$", re.MULTILINE)

@@ -10,7 +10,10 @@ from dwd.base.reports.sheet import Sheet
 
 
 def render_report_body(report: object, sheet: Sheet, form: str, signer: str) -> bytes:
-    """Returns the dataclass `report` as "json", or its sheet as "html" or "pdf". Call it off the event loop."""
+    """Renders a report in the format `form`. Call this off the event loop.
+
+    "json" is rendered from the dataclass `report`. "html" and "pdf" are rendered from `sheet`.
+    """
     if form == "json":
         return json_body(report, signer)
     if form == "html":

@@ -1,4 +1,4 @@
-"""Lays a report out as one HTML page that loads nothing and runs nothing."""
+"""Renders a report as a single HTML page without scripts or external resources."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Lays a report out as PDF. The same report and the same installed fonts always give the same bytes.
 
-Hazard: paragraphs of reportlab are markup that can load files, so none is used.
+Hazard: do not use reportlab's Paragraph class. It interprets text as markup, which can load files.
 """
 
 from __future__ import annotations
@@ -28,9 +28,9 @@ _MARGIN = 44
 _PADDING = 6
 _WIDTH = A4[0] - 2 * (_MARGIN + _PADDING)
 _SECTION_HEIGHT_MIN = 160
-"""A section begins on a new page unless this many points are left for its heading and its first rows."""
+"""The minimum space, in points, for a section's heading and first rows. With less left, a new page begins."""
 _ROW_LINES = 20
-"""A table row with more lines than this is split, so that a page can end within the row.
+"""The maximum number of lines in a table row. A longer row is split, so that a page can end within it.
 
 reportlab's own row splitting fails for some heights.
 """

@@ -45,7 +45,7 @@ class Sheet:
     summary: str
     sections: Sequence[Section]
     footer: str = ""
-    """One line for the foot of every page. A PDF that has it also numbers its pages."""
+    """A line that is printed at the bottom of every page. If it is set, a PDF also gets page numbers."""
 
     def nonempty_sections(self) -> list[Section]:
         """Returns the tables that have rows."""
@@ -53,5 +53,5 @@ class Sheet:
 
 
 def colour(text: str) -> str:
-    """Returns the colour of a cell."""
+    """Returns the color for a verdict such as "passed" or "failed", or the default color for any other text."""
     return _COLOURS.get(text, INK)

@@ -1,1 +1,1 @@
-"""Declares cluster settings and resolves their values. Reads enter at `declaration`, and changes at `proposal`."""
+"""Declares cluster settings and resolves their values. `declaration` handles reads, and `proposal` handles changes."""

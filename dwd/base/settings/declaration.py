@@ -1,6 +1,8 @@
-"""Declares a setting, and resolves it: default < tier < cluster < bucket, node or region.
+"""Defines `Setting`, which declares a setting and resolves its effective value.
 
-Invariants: resolving never fails. A value that cannot be read, perhaps a newer daemon's, counts as not set.
+From lowest to highest, the precedence is: default, tier, cluster, and then bucket, node or region.
+
+Invariants: resolving never fails. An unparsable value, perhaps written by a newer daemon, counts as not set.
 """
 
 from __future__ import annotations
@@ -59,7 +61,7 @@ It returns a clause that describes the problem, or an empty string if there is n
 
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False)
 class Setting(Generic[T]):
-    """One setting of the cluster. Raises InvariantViolation where a default is out of its own bounds."""
+    """The declaration of a cluster setting. Raises InvariantViolation if a default is not an allowed value."""
 
     name: str
     kind: Kind[T]
@@ -75,7 +77,7 @@ class Setting(Generic[T]):
     ineffective: Rule | None = None
     """A rule that explains why other settings make this setting ineffective. Setting a value is then rejected."""
     danger: Rule | None = None
-    """Describes the value's irreversible effects. The operator must confirm them first."""
+    """A rule that describes a value's irreversible effects. The operator must confirm them before the change."""
     portable: bool = True
     """Whether the cluster-level value is meaningful in another cluster, and so is included in backups."""
     former_default: tuple[int, T] | None = None

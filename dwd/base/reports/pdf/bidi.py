@@ -1,6 +1,7 @@
-"""Orders text that mixes directions, in a paragraph that runs from left to right.
+"""Reorders bidirectional text for display in a left-to-right paragraph.
 
-Explicit direction controls are shown as code points, so only the implicit rules apply, and no level exceeds 2.
+Reports print explicit direction control characters as code points instead of obeying them. So only the algorithm's
+implicit rules apply, and no embedding level exceeds 2.
 
 Source: Unicode Standard Annex 9. The comments give the numbers of its rules.
 """

@@ -1,7 +1,8 @@
-"""Turns plain text into lines of pieces, each of one font and one direction.
+"""Typesets plain text into lines. Each line consists of pieces that have a single font and direction.
 
-Western European text is set in a standard font, which every reader has. A character that shows nothing, or that no
-font has, becomes its code point in Courier. Nothing else is set in Courier, so no text can imitate that.
+Western European text uses a standard font, which every PDF viewer has. An invisible character, or a character that no
+font has, is printed as its code point in Courier. Nothing else uses Courier, so ordinary text cannot imitate such a
+code point.
 """
 
 from __future__ import annotations
@@ -26,7 +27,10 @@ _MIRRORED = str.maketrans("()[]{}<>«»", ")(][}{><»«")
 
 @frozen(kw_only=False)
 class Piece:
-    """A cluster with its font and bidi level. `font` is a standard font, or "" if the cluster has an outline."""
+    """A character cluster with its font and bidirectional embedding level.
+
+    `font` is the name of a standard PDF font, or "" if the cluster is drawn from its own outline.
+    """
 
     cluster: Cluster
     font: str
