@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dwd.base.errors import InvalidArgument, NotFound
 
 SHORT_CHARS_MIN = 4
-"""The minimum prefix length. A shorter one is probably a typo, and destructive commands take IDs."""
+"""The minimum length of an ID prefix. A shorter prefix may be a typo, which is dangerous in destructive commands."""
 LISTED_MAX = 8
 
 

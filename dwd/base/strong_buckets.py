@@ -20,10 +20,10 @@ class PactState(IntEnum):
     """A strong bucket goes through these states in order. Clients write only while it is active."""
 
     OPENING = 0
-    """The regions exchange the writes that they accepted earlier."""
+    """Strong consistency is being turned on. The regions exchange the writes that they accepted before."""
     ACTIVE = 1
     CLOSING = 2
-    """The regions fetch all writes that won their vote."""
+    """Strong consistency is being turned off. The regions fetch every write that a majority has accepted."""
 
 
 @frozen

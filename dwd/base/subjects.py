@@ -1,4 +1,4 @@
-"""Builds event subjects of the form KIND/NAME."""
+"""Builds event subjects. A subject has the form KIND/NAME, and says what a cluster event is about."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from dwd.base.ids import hex_id, job_name
 
 
 def node(name: str) -> str:
-    """Identifies a node by name, so that its history can be found after it is removed."""
+    """Returns a node's event subject. It uses the name, so that a removed node's events can still be found."""
     return f"node/{name}"
 
 
@@ -15,7 +15,7 @@ def device(device_id: int) -> str:
 
 
 def group(group_id: int) -> str:
-    """Identifies a shard by its Raft group. The control group is 0."""
+    """Returns the event subject of a Raft group, such as a shard. The control group is 0."""
     return f"group/{group_id}"
 
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from statistics import linear_regression
 
 SAMPLES_MIN = 24
-"""A full day of hourly samples, so that busy hours alone do not create a trend."""
+"""The minimum number of samples for a trend. A full day of hourly samples keeps busy hours from skewing it."""
 
 
 def decline_per_second(values: Sequence[float | None], step_seconds: int) -> float | None:

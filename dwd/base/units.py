@@ -68,7 +68,10 @@ def format_duration(seconds: float) -> str:
 
 
 def floor_percent(share: float, digits: int) -> float:
-    """Returns a share in percent, rounded down. So 100 means all, and a target is never met by rounding."""
+    """Converts a fraction to a percentage, rounded down to `digits` decimals.
+
+    Rounding down ensures that 100 means all, and that a missed target never appears to be met.
+    """
     scale = 10.0**digits
     return math.floor(round(share * 100 * scale, 6)) / scale
 

@@ -1,4 +1,4 @@
-"""The id of a multipart upload names the region that keeps its parts.
+"""Builds and parses multipart upload IDs. An ID encodes the region that stores the upload's parts.
 
     [22 random hex digits][MARK][number of the region, 2 hex digits]
 

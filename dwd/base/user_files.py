@@ -1,10 +1,10 @@
-"""Reads the files, and the standard input, that a person hands to dwd or dwctl. `tools/tidy.py` allows no other reader.
+"""Reads user-supplied files and standard input for dwd and dwctl.
 
-Text is UTF-8, UTF-16 or UTF-32, with or without a byte order mark. A code page is never guessed, because a wrong guess
-would change a name or a password without a sign.
+`tools/tidy.py` checks that no other module reads such input. Text may be UTF-8, UTF-16 or UTF-32, with or without a
+byte order mark. A code page is never guessed, because a wrong guess would silently change a name or a password.
 
 Every function raises OSError. Its `strerror` says what is wrong and what to do, and quotes neither the content nor the
-path. Callers give it their own error code.
+path. Callers add their own error code.
 """
 
 from __future__ import annotations
@@ -72,10 +72,12 @@ def read_keys(source: Source, *, required: bool = False) -> bytes:
 
 
 def read_secret(source: Source, *, whole: bool = False, key_id: str = "") -> str:
-    """Returns the stripped first line, or with `whole` the entire text without trailing newlines.
+    """Reads a secret from the first line of the source, and strips surrounding whitespace. The result is never blank.
 
-    The result is never blank. A line is returned as soon as it is typed. A credentials file is rejected, because its
-    first line is a heading that anyone could guess. A line that also contains the key's ID is rejected too.
+    At a terminal, this returns as soon as the line is typed. A credentials file is rejected, because its first line is
+    a heading that anyone could guess. A line that also contains the access key ID is rejected too.
+
+    With `whole`, the secret is instead the entire text without trailing newlines.
     """
     if whole:
         secret = read_text(source).rstrip("\n")

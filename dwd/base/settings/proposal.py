@@ -22,6 +22,7 @@ class Texts:
     by_key: Mapping[str, str]
 
     def setting(self, name: str) -> str:
+        """Returns the stored text of the setting with this key, or "" if it is not set."""
         return self.by_key.get(name, "")
 
 
@@ -49,7 +50,10 @@ class Proposal:
         ]
 
     def effects(self) -> Iterator[Effect]:
-        """Yields the effects by setting name, omitting scopes that only inherit the cluster's value."""
+        """Yields each change to an effective value or to its source level, sorted by setting name.
+
+        A node, bucket or region that only inherits the cluster's value gets no entry of its own.
+        """
         targets = [(setting, CLUSTER) for setting in self._catalogue.values()]
         targets += [
             (setting, scope)

@@ -71,7 +71,10 @@ class SloMeter:
             count.record_bad(bucket, code)
 
     def record_success(self, bucket: str, operation: str, kind: RequestClass | None, size: int, seconds: float) -> None:
-        """Counts a successful request. SMALL counts as LARGE above 1 MiB, and `kind=None` skips the latency check."""
+        """Counts a successful request for the availability and latency objectives.
+
+        A SMALL request of more than 1 MiB is counted as LARGE. If `kind` is None, only availability is counted.
+        """
         counters = self._by_bucket.get(bucket, self._others)
         for count, _ in counters[None]:
             count.total += 1

@@ -14,7 +14,7 @@ APPLIED = "applied"
 APPLIED_MAX = 40
 LATENCY_TARGET = 0.95
 LIST_FACTOR = 5
-"""A listing returns up to 1,000 keys, so it may take this many times as long as a small request."""
+"""The latency bound of a listing, as a multiple of a small request's bound. A listing returns up to 1,000 keys."""
 LAG_TARGET = 0.99
 DRILL_TARGET = 0.9
 
@@ -52,9 +52,10 @@ class RequestClass(StrEnum):
 
 @frozen
 class Objective:
-    """Requires the fraction `target` of measurements to be good, in one bucket or in the whole cluster.
+    """A service level objective for one bucket or the whole cluster.
 
-    A drill objective without a bound compares each drill with that drill's own objective.
+    At least the fraction `target` of the measurements must be good. If an objective for recovery drills has no
+    `bound_seconds`, each drill is compared with its own RTO or RPO.
     """
 
     name: str

@@ -1,4 +1,4 @@
-"""Rules for untrusted input. Each is declared once, enforced on every API, and explained to a caller who breaks it.
+"""Validates untrusted input. Each rule is declared once, enforced on every API, and explained in error messages.
 
-Texts and numbers enter at `fields`, and JSON documents at `json_read`.
+Use `fields` for strings and numbers, and `json_read` for JSON documents.
 """

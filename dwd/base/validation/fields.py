@@ -18,7 +18,7 @@ from dwd.base.validation.rules import Rule
 
 
 class Declared(Protocol):
-    """Anything that `dwctl validate` can explain."""
+    """An input field or document whose validation rules `dwctl validate` can explain."""
 
     @property
     def name(self) -> str:
@@ -47,7 +47,7 @@ class Refusal:
     hint: str = ""
     facts: Mapping[str, FieldValue] = field(default_factory=dict)
     repeats_as: str = ""
-    """The error field that echoes the start of the rejected value, if any."""
+    """The name of the error field that quotes the start of the rejected value, or "" to quote nothing."""
 
 
 PLAIN = Refusal()

@@ -16,7 +16,7 @@ from dwd.base.work import Work
 
 
 def all_of(nodes: Sequence[Node]) -> Part:
-    """Implements allOf, and also $ref, which is one more schema for the same value."""
+    """Implements allOf. It also serves for $ref, which behaves like an allOf with a single schema."""
 
     def validate(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
         for node in nodes:
@@ -90,7 +90,7 @@ def match_pattern(pattern: Pattern) -> Part:
 
 
 def dependent_schema(name: str) -> Callable[[Sequence[Node]], Part]:
-    """Implements one schema of dependentSchemas, for objects with a member `name`."""
+    """Implements one entry of dependentSchemas. Its schema applies only to objects that have the member `name`."""
 
     def build_applicator(nodes: Sequence[Node]) -> Part:
         validate_all = all_of(nodes)

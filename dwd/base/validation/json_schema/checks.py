@@ -16,7 +16,7 @@ from dwd.base.validation.json_schema.values import is_json_equal
 NUMBER = (int, float)
 SHOWN_CHARACTERS_MAX = 100
 CHARACTERS_A_STEP = 20
-"""Comparing against this many characters of a schema value costs one step."""
+"""The number of characters that can be compared in one validation step. It is used to estimate a check's cost."""
 
 
 class Unfit(Exception):
@@ -117,7 +117,7 @@ def _compile_required(spec: Json) -> Check:
         "required",
         f"objects with {', '.join(names)[:SHOWN_CHARACTERS_MAX]}",
         dict,
-        _has_all(names),
+        _build_required_check(names),
         _estimate_steps(spec),
     )
 
@@ -125,7 +125,7 @@ def _compile_required(spec: Json) -> Check:
 def _compile_dependent_required(spec: Json) -> Check:
     if not isinstance(spec, dict):
         raise Unfit("an object whose values are lists of names")
-    dependencies = {name: _has_all(require_strings(names)) for name, names in spec.items()}
+    dependencies = {name: _build_required_check(require_strings(names)) for name, names in spec.items()}
     return Check(
         "dependentRequired",
         "objects that have all dependent properties",
@@ -135,7 +135,7 @@ def _compile_dependent_required(spec: Json) -> Check:
     )
 
 
-def _has_all(names: list[str]) -> Callable[[dict[str, Json]], bool]:
+def _build_required_check(names: list[str]) -> Callable[[dict[str, Json]], bool]:
     wanted = frozenset(names)
     return lambda value: wanted <= value.keys()
 
