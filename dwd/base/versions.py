@@ -28,11 +28,11 @@ CURRENT = 0
 NULL_VERSION = 1
 """The "null" version, which was written before versioning was enabled or while it was suspended."""
 LATEST = 2
-"""The latest version, or the delete marker that stands in its place."""
+"""Selects the latest version, even if it is a delete marker."""
 DISPLACED = 1 << 62
-"""IDs from this value up belong to conflict records: writes that lost a conflict with another region's write."""
+"""The lowest version ID of conflict records, which are writes that lost a conflict with another region's write."""
 DRAFTED = DISPLACED | 1 << 61
-"""IDs from this value up belong to drafts: writes to a strongly consistent bucket that await the regions' vote."""
+"""The lowest version ID of drafts, which are writes to a strongly consistent bucket that await the regions' vote."""
 
 
 def conflict_version_id(dot: int) -> int:
@@ -95,9 +95,10 @@ UNLOCKED = Lock()
 
 @frozen
 class Origin:
-    """The identity that an imported version had on its source server. It applies only to the row with `stamp`.
+    """Identifies an imported object version on its source server.
 
-    `etag` is kept for the null version, whose ID does not tell one write from another.
+    This record is valid only for the local row whose timestamp is `stamp`. `etag` is stored for the null version,
+    because successive writes share that version ID.
     """
 
     version: str

@@ -14,7 +14,7 @@ METADATA_BYTES_MAX = 4_096
 _CODE_MAX = 100
 _TEXT_MAX = 1_000
 _TEXT_MIN = 200
-"""A message of this many characters always fits, even if JSON escapes each to 12 bytes."""
+"""The length to which an oversized error's message is cut. It fits even if JSON needs 12 bytes per character."""
 
 
 def encode(error: DwError) -> bytes:

@@ -138,6 +138,7 @@ class AccessLogs:
 
     @property
     def quiet_seconds(self) -> float:
+        """How long the worker may sleep in an idle cluster: until the next change, or 0 while lines are buffered."""
         return 0.0 if self._due else UNTIL_CHANGE
 
     async def work(self) -> Progress:

@@ -2,7 +2,7 @@
 
 Unsigned requests are anonymous, and may do only what a bucket allows everyone.
 
-Hazard: with `Identity.signing` None there is no key to check chunk signatures with; such a request must not carry them.
+Hazard: if `Identity.signing` is None, chunk signatures cannot be verified. The request must then not contain any.
 """
 
 from __future__ import annotations

@@ -1,14 +1,15 @@
 """Reads a request body for the store: removes its framing, verifies it, and yields it in buffers.
 
-A small body is read whole. A fast client fills one buffer per block, leased from the memory budget `filling`, and its
-digests are computed on a worker thread. The bytes of a slow client are passed on as they arrive, and
-`dwd.objects.upload` bounds their memory. A client's speed is judged again for each block. Only the source limits how
-long a client may be silent.
+A small body is read whole. For a larger body, the client's speed is measured at each block. A fast client's data fills
+one buffer per block, leased from the memory budget `filling`, and is hashed on a worker thread. A slow client's data is
+passed on as it arrives, and `dwd.objects.upload` bounds its memory. Only the `BodySource` times out a silent client.
 
 Invariants: a yielded buffer is never written again. `chunks` returns normally only if the length, signatures and
-digests were right. A lease that other uploads need waits for its client for at most FILL_STEPS steps.
-Hazard: a forwarded source loses bytes when its `read` is canceled. So a block is filled by a task that finishes its
-read even after the block was taken from it.
+digests were right. When memory is scarce, a leased buffer waits for its client for at most FILL_STEPS intervals of
+`step_seconds`.
+
+Hazard: the source of a forwarded request loses bytes if its `read` is canceled. So a separate task fills each block,
+and completes its current read even if the partial block was already passed on.
 """
 
 from __future__ import annotations
@@ -36,14 +37,15 @@ from dwd.runtime.files import Buffer
 
 SMALL_BODY_BYTES = 64 * KIB
 OFFLOAD_BYTES = 128 * KIB
-"""Smaller buffers are hashed inline, because handing them to a thread costs more than hashing them."""
+"""The minimum size of a buffer that is hashed on a worker thread. Smaller buffers are cheaper to hash inline."""
 HEAD_BYTES = 256 * KIB
-"""A client counts as fast if it sends this many bytes in each interval of `step_seconds`."""
+"""The number of bytes that a client must send in each interval of `step_seconds` to count as fast."""
 FILL_STEPS = 4
 SPARE_FILL_STEPS = BLOCK_BYTES // HEAD_BYTES
-"""Replaces FILL_STEPS as the limit on waiting for a client, while there is memory for another buffer.
+"""The maximum number of `step_seconds` intervals to wait for a block to fill while memory is plentiful.
 
-Waiting longer helps, because a block that is cut short is copied twice, which fragments the heap.
+If there is no memory for another buffer, the lower limit FILL_STEPS applies. Waiting longer helps, because a partial
+block is copied twice, which fragments the heap.
 """
 PIECE_BYTES, PIECE_SECONDS = 64 * KIB, 10.0
 """A slow client's data is passed on once PIECE_BYTES are buffered, or when more arrives after PIECE_SECONDS."""
@@ -110,7 +112,10 @@ class _Block:
                 self._events.append(event)
 
     def take(self) -> tuple[memoryview, list[Event]]:
-        """Returns what has arrived, and accepts no more. A partial block is copied, to free the rest of its buffer."""
+        """Returns the data and chunk events received so far, and closes the block.
+
+        A partial block is copied, to free the rest of its buffer.
+        """
         data = memoryview(bytes(self._view[: self._filled])) if self.missing else self._content
         events = self._events
         self.close()
@@ -122,7 +127,11 @@ class _Block:
 
 
 class UploadBody:
-    """Implements `Body` over a BodySource. `seconds_for` limits the wait for memory from the budget `filling`."""
+    """An upload's `Body`, which is read from a `BodySource`, decoded and verified.
+
+    Buffers are leased from the memory budget `filling`. `seconds_for` returns how long to wait for a lease of a given
+    size.
+    """
 
     def __init__(
         self,
@@ -286,7 +295,8 @@ class UploadBody:
     async def _fill_block(self, block: _Block) -> None:
         """Reads into the block until it is full or the body ends.
 
-        The queue is empty while the block lacks bytes, so an unframed piece that fits can skip it.
+        Data without chunk framing is copied directly into the block if it fits. This keeps the order, because
+        `_waiting` is empty while the block has room.
         """
         while block.missing and not self._has_ended:
             piece = await self._source.read()

@@ -1,7 +1,7 @@
 """Detects path traversal in S3 keys and in names that may become file paths.
 
-Source: AWS "Naming Amazon S3 objects": a key with relative elements is valid if, read from left to right, they never
-outnumber the elements before them. OWASP "Path traversal" for the alternative encodings.
+Source: AWS "Naming Amazon S3 objects". Read from left to right, a valid key never has more `..` elements than ordinary
+elements. The alternative encodings are from OWASP "Path traversal".
 """
 
 from __future__ import annotations

@@ -19,7 +19,7 @@ PROGRAM_MAX = 4_000
 WORK_MAX = 1_500_000
 """The limit on instructions times text length. It keeps a match under 20 ms."""
 WORK_A_STEP = 200
-"""The amount of work that takes about a microsecond."""
+"""The matching work that takes about a microsecond. Work is measured as RE2 instructions times text length."""
 
 
 class Pattern:

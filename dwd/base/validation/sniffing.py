@@ -19,7 +19,7 @@ TEXT, BINARY, EMPTY = "text/plain", "application/octet-stream", ""
 PACKED = frozenset({"application/gzip", "application/x-bzip2", "application/x-xz", "application/zstd"})
 """Compressed formats, which do not reveal the type of their content."""
 _GENERIC_TYPES = frozenset({BINARY, "binary/octet-stream"})
-"""Clients declare these for unknown content. The second is S3's default."""
+"""The content types that clients declare when they do not know the type. binary/octet-stream is S3's default."""
 
 _SIGNATURES = (
     (0, b"\x89PNG\r\n\x1a\n", "image/png"),
@@ -68,7 +68,7 @@ _AMBIGUOUS_SIGNATURES = (
     (0, b"MZ", "application/x-msdownload"),
     (257, b"ustar", "application/x-tar"),
 )
-"""These signatures can also occur in text, so they apply only to binary data."""
+"""File signatures that can also occur in ordinary text. They are checked only for binary data."""
 _ALIASES = {
     "image/jpeg": r"image/p?jpe?g",
     "image/bmp": r"image/x-(ms-)?bmp",

@@ -52,17 +52,20 @@ _IRREGULAR = {
 
 @frozen
 class LogTarget:
-    """Log objects are put into `bucket`, under names that begin with `prefix`."""
+    """The destination of access logs: log objects are written to `bucket`, with keys that start with `prefix`."""
 
     bucket: str
     prefix: str
     partitioned: bool = False
-    """Whether names also hold the owner, the region, the logged bucket and the day of delivery."""
+    """Whether log object keys also contain the owner, the region, the logged bucket and the delivery date."""
 
 
 @frozen
 class Touched:
-    """An object that a request read or deleted without naming it in its path. It gets a line of its own."""
+    """An object that a request read or deleted but did not name in its URL, such as a copy source.
+
+    The object gets its own access log line.
+    """
 
     operation: str
     bucket: str
@@ -95,7 +98,7 @@ class Access:
     version: str
     signature_version: str
     auth_type: str
-    """`auth_type` and `signature_version` have the same values as the policy condition keys."""
+    """How the request was authenticated. This and `signature_version` use the values of the policy condition keys."""
     host: str
     tls_version: str
 

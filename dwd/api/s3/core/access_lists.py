@@ -1,4 +1,4 @@
-"""Access control lists as S3 carries them: the header x-amz-acl, headers x-amz-grant-*, and AccessControlPolicy.
+"""Parses and renders S3 ACLs: the x-amz-acl and x-amz-grant-* headers, and the AccessControlPolicy document.
 
 Source: AWS PutBucketAcl, PutObjectAcl, GetObjectAcl.
 """

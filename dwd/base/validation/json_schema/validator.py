@@ -38,7 +38,10 @@ class Failure:
 
 @frozen(kw_only=False)
 class Check:
-    """A keyword without subschemas. `holds` is called for values of `kind`, and other values pass."""
+    """A compiled schema keyword without subschemas, such as `minimum`.
+
+    `holds` returns whether a value of type `kind` is valid. Values of other types always pass.
+    """
 
     keyword: str
     allowed: str
@@ -61,7 +64,7 @@ class Node:
     """The applicators, each with the type of value that it applies to."""
     steps: int = 1
     same_value: list[Node] = field(default_factory=list)
-    """The subschemas that apply to the value itself."""
+    """The subschemas that apply to the value itself, such as those of allOf, rather than to its members or items."""
 
     def check(self, check: Check) -> None:
         """Adds a check to this schema, without running it."""
