@@ -4,13 +4,15 @@
     0        [;chunk-signature=HEX] CRLF                 the last chunk
     [name:value [LF] CRLF]...  [x-amz-trailer-signature:HEX CRLF]  [CRLF]      trailers, where announced
 
-Invariants: decoding does not depend on how the bytes are cut into `feed` calls; no more than LINE_BYTES_MAX are ever
-held back; data comes out as views of what was fed; one `feed` reads at most CHUNKS_AHEAD chunks, and one more for each
-CHUNK_BYTES_MEAN that it is given.
-Hazard: clients differ on the CRLF that ends the whole; after the last trailer it may be there or not. minio-go
-ends each trailer with LF, and all of them with one CRLF before their signature.
-Source: AWS "Signature calculations: transferring payload in multiple chunks": all chunks but the last have 8 KiB at
-least (InvalidChunkSizeError). Here only the mean counts, and an eighth of that is enough.
+Invariants: the result does not depend on how the input is split across `feed` calls. At most LINE_BYTES_MAX bytes are
+buffered, and payload is returned as views of the input. One `feed` call decodes at most CHUNKS_AHEAD chunks, plus one
+chunk per CHUNK_BYTES_MEAN bytes of input.
+
+Hazard: some clients omit the final CRLF after the last trailer. minio-go ends each trailer with LF only, and sends one
+CRLF between the trailers and their signature.
+
+Source: AWS "Signature calculations: transferring payload in multiple chunks". AWS requires at least 8 KiB in every
+chunk but the last (InvalidChunkSizeError). This decoder requires only an average of 1 KiB.
 """
 
 from __future__ import annotations
@@ -42,7 +44,7 @@ class ChunkData:
 
 @frozen(kw_only=False)
 class ChunkEnd:
-    """A chunk is complete; `signature` is what its header claimed, empty when unsigned."""
+    """Marks the end of a chunk. `signature` is the unverified signature from its header, or "" if it is unsigned."""
 
     signature: str
 

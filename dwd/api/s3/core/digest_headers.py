@@ -95,7 +95,10 @@ def parse_kind(text: str, field: str) -> ChecksumKind:
 
 
 def checksum_headers(checksum: Checksum, *, whole: Checksum | None = None) -> dict[str, str]:
-    """Returns the headers for a stored checksum. For a part, the checksum type is that of the `whole` object."""
+    """Returns the response headers for a stored checksum.
+
+    For a part's checksum, pass the object's checksum as `whole`, which then decides x-amz-checksum-type.
+    """
     return {
         HEADER_OF[checksum.kind]: checksum.value,
         "x-amz-checksum-type": "COMPOSITE" if (whole or checksum).composite else "FULL_OBJECT",

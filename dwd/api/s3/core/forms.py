@@ -23,7 +23,7 @@ FIELDS_BYTES_MAX = 64 * KIB
 """The size limit for everything before the file's content."""
 BOUNDARY_CHARACTERS_MAX = 70
 SEMICOLONS_MAX = 32
-"""The limit per header. The standard library's parsing time is quadratic in the number of semicolons."""
+"""The maximum number of semicolons in a header. The standard library's parsing time is quadratic in this number."""
 FILE = "file"
 FILENAME = "${filename}"
 _URL_FIELDS = ("redirect", "success_action_redirect", "x-amz-tagging")
@@ -74,7 +74,7 @@ class FormReader:
         self.ended = False
 
     def feed(self, data: bytes) -> bytes:
-        """Consumes body bytes and returns the file content among them.
+        """Parses the next bytes of the request body, and returns the part that belongs to the uploaded file.
 
         Raises InvalidArgument s3.malformed_form, s3.form_too_large.
         """

@@ -1,4 +1,4 @@
-"""The head of a request as S3 sees it: method, bucket, key, query and headers.
+"""Parses a request line and headers into S3's method, bucket, key, query and headers.
 
 Invariants: `raw_path` and `raw_query` are exactly the bytes the client sent (signatures depend on it); `key` is the
 percent-decoded path, never normalised ("a//b" and "a/../b" are keys of their own).
@@ -17,7 +17,7 @@ from dwd.objects.s3protocol.encoding import decode
 
 QUERY_PAIRS_MAX = 128
 _UTF8_HEADER_PREFIXES = ("x-amz-", "if-")
-"""Prefixes of the headers whose values end up in commands and documents."""
+"""Prefixes of the headers that must be valid UTF-8, because their values end up in Raft commands and documents."""
 
 
 @fast_dataclass

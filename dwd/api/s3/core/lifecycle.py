@@ -1,7 +1,7 @@
 """Parses and renders LifecycleConfiguration documents.
 
-Unlike AWS, it allows transitions before 30 days, because no storage class is billed monthly here. It also allows
-several filter conditions without an And, and requires all of them to match.
+Unlike AWS, dwd allows transitions before 30 days, because it has no storage class that is billed monthly. dwd also
+accepts several filter conditions outside an <And> element, and requires all of them to match.
 
 Source: AWS PutBucketLifecycleConfiguration, GetBucketLifecycleConfiguration.
 """
