@@ -17,7 +17,10 @@ COPIES = 2
 
 
 class PactState(IntEnum):
-    """A strong bucket goes through these states in order. Clients write only while it is active."""
+    """The state of a strongly consistent bucket.
+
+    The states occur in this order, and only ACTIVE allows client writes.
+    """
 
     OPENING = 0
     """Strong consistency is being turned on. The regions exchange the writes that they accepted before."""
