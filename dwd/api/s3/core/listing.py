@@ -76,7 +76,8 @@ def render_object_listing(
     restores: bool = False,
     metadata: Mapping[tuple[str, str], str] | None = None,
 ) -> Work[bytes]:
-    """Renders a ListBucketResult. `user` owns the bucket. `restores` adds the RestoreStatus of archives.
+    """Renders a ListBucketResult. `user` is the bucket's owner. With `restores`, archived objects get a RestoreStatus
+    element.
 
     `metadata` maps an object's key and version to extra XML for its entry.
     """

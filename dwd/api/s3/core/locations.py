@@ -1,6 +1,8 @@
 """Builds the object and redirect URLs in responses.
 
-Hazard: anybody can send the headers of a proxy. They shape only the answer to that sender, and decide nothing else.
+Hazard: any client can forge Forwarded and X-Forwarded-* headers. They must affect only the URLs in that client's own
+response.
+
 Source: RFC 7239 (Forwarded); RFC 3986 section 5.2.4 (dot segments); AWS "POST Object".
 """
 
@@ -37,7 +39,10 @@ def object_url(headers: Mapping[str, str], bucket: str, key: str, *, domains: tu
 
 
 def object_path(bucket: str, key: str) -> str:
-    """Returns a path that survives normalization by clients and proxies. `bucket` is "" for virtual hosting."""
+    """Returns an object's URL path, encoded so that clients and proxies do not alter it by normalizing it.
+
+    Pass "" as `bucket` for a virtual-hosted URL.
+    """
     if key in _DOTS:
         return f"/{bucket}%2F{key}" if bucket else "/" + "%2E" * len(key)
     is_plain = "//" not in f"/{key}" and _DOTS.isdisjoint(key.split("/"))

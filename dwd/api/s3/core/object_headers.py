@@ -52,7 +52,7 @@ _NOT_OFFERED = (
     "x-amz-object-lock-event-hold",
 )
 _OFFERED = ENCRYPTION
-"""The exceptions to `_NOT_OFFERED`."""
+"""The headers that are supported although they start with a prefix in `_NOT_OFFERED`."""
 
 
 def read_object_headers(headers: Mapping[str, str]) -> ObjectHeaders:

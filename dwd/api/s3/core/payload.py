@@ -34,7 +34,7 @@ class PayloadPlan:
 
     framing: Framing
     length: int | None
-    """None if the client declared no length. PUT_BYTES_MAX still applies."""
+    """The declared payload size, or None if the client declared none. PUT_BYTES_MAX applies in both cases."""
     sha256: bytes | None
     declared: BodyDigests
     trailers: bool

@@ -1,7 +1,7 @@
-"""Queues received payload pieces and chunk ends in order.
+"""Queues the received pieces of a request body and its chunk boundaries, in order.
 
-Invariant: memory use depends on the bytes queued, not on the number of segments. Otherwise a client that sends one byte
-at a time would cost about 250 bytes for each.
+Invariant: memory use depends on the bytes queued, not on the number of pieces. Otherwise a client that sends one byte
+at a time would use about 250 bytes of memory per byte.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from dwd.api.s3.core.chunked import ChunkData, Event
 from dwd.base.units import KIB
 
 SMALL_BYTES = 2 * KIB
-"""Smaller pieces are coalesced in a shared buffer of POCKET_BYTES."""
+"""The size below which pieces are coalesced in a shared buffer of POCKET_BYTES."""
 POCKET_BYTES = 16 * KIB
 
 

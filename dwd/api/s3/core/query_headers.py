@@ -1,7 +1,9 @@
-"""Reads the x-amz-* parameters of a query as headers. Presigners move ("hoist") headers there.
+"""Treats x-amz-* query parameters as headers. SDKs move ("hoist") headers into the query when they presign a URL.
 
-Invariants: this happens before routing and authentication, so handlers and policies cannot tell a parameter from a
-header. Version 4 signs the whole query, and version 2 signs these parameters as headers. No header overrides one.
+Invariants: the merge happens before routing and authentication, so handlers and policies cannot tell a parameter from a
+header. The parameters are always signed: SigV4 signs the whole query, and SigV2 signs them as headers. A header never
+overrides a parameter, except for the names in `_MAY_DIFFER`.
+
 Source: AWS "Authenticating Requests: Using Query Parameters"; aws/aws-sdk#480 for checksums.
 """
 
@@ -20,7 +22,10 @@ _SIGNATURE = frozenset(
     {"X-Amz-Algorithm", "X-Amz-Credential", "X-Amz-Date", "X-Amz-Expires", "X-Amz-Signature", "X-Amz-SignedHeaders"}
 )
 _MAY_DIFFER = frozenset({PAYLOAD_HASH, "x-amz-user-agent"})
-"""The JavaScript SDK adds these parameters itself. A signed header of the same name takes precedence."""
+"""The query parameters that may differ from the signed header of the same name, which then takes precedence.
+
+The JavaScript SDK adds these parameters by itself.
+"""
 _NAME = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 _CONTROL = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
 
@@ -59,7 +64,10 @@ def parse_query_headers(head: RequestHead) -> dict[str, str]:
 
 
 def _remove_placeholder_checksum(headers: dict[str, str]) -> None:
-    """Drops an empty body's checksum, which the JavaScript SDK presigns for unknown bodies. AWS ignores it too."""
+    """Removes a checksum from `headers` if it is the checksum of an empty body.
+
+    The JavaScript SDK adds such a checksum when it presigns a URL without knowing the body. AWS ignores it too.
+    """
     for name in KIND_OF_HEADER.keys() & headers.keys():
         if headers[name] == encode_digest(new_hasher(KIND_OF_HEADER[name]).digest()):
             del headers[name]

@@ -1,8 +1,11 @@
 """Maps a request to an operation by its method, target (service, bucket or object) and sub-resource.
 
-Invariants: an unsupported sub-resource is always rejected (s3.not_implemented), even next to a valid one. Other
-parameters are ignored, as AWS does, unless a plain PUT or DELETE has one that looks like a sub-resource.
-Hazard: a sub-resource that is missing here is taken for the plain operation. A test compares them with botocore's.
+Invariants: an unsupported sub-resource is always rejected (s3.not_implemented), even next to a valid one. Unknown
+parameters are ignored, as on AWS. The exception is a plain PUT or DELETE with a parameter that looks like a
+sub-resource.
+
+Hazard: a sub-resource that this module does not list is ignored, so the plain operation runs instead. A test compares
+the list with botocore's.
 """
 
 from __future__ import annotations
@@ -147,7 +150,9 @@ SUB_RESOURCES = BUCKET_SETTINGS | frozenset(
     }
 )
 _OBJECT_EXTENSIONS = frozenset({"append", "symlink"})
-"""Other vendors' write operations. Mistaking an append for a PUT would replace the object."""
+"""The sub-resources of other vendors' object writes. They are rejected, because treating an append as a PUT would
+replace the object.
+"""
 _BUCKET_EXTENSIONS = frozenset(
     {
         "events",
@@ -294,10 +299,10 @@ _VARIANTS = frozenset(variant for word in _WITHOUT_VALUE for variant in _generat
 
 
 def find_misspelled_subresource(head: RequestHead) -> str:
-    """Returns the first parameter of a PUT or DELETE that looks like a sub-resource but is not a known one, or "".
+    """Returns the first parameter of a PUT or DELETE that looks like an unknown sub-resource, or "".
 
-    This keeps `DELETE /b/k?taging` from deleting the object. For a bucket, any word without a value counts, because AWS
-    keeps adding settings of buckets.
+    This keeps `DELETE /b/k?taging` from deleting the object. In a bucket request, every word without a value counts as
+    a sub-resource, because AWS keeps adding bucket settings.
     """
     for name, value in head.query.items():
         if name == "versionId" or len(name) > NAME_CHARACTERS_MAX or name.startswith(("x-", "X-")):

@@ -93,10 +93,10 @@ def query_string_to_sign(head: RequestHead, expires: str, *, path: str, host_buc
 
 
 def _list_signable_paths(head: RequestHead) -> tuple[str, ...]:
-    """Returns the paths that the client may have signed. A bucket's path may have a trailing slash or not.
+    """Returns the paths that the client may have signed: for a bucket, both with and without a trailing slash.
 
-    boto3 signs `/bucket/` and sends `/bucket`. Both name the bucket and nothing else as long as nothing in them is
-    percent-encoded: `/bucket%2F` is the bucket, but `/bucket%2F/` an object.
+    boto3 signs `/bucket/` but sends `/bucket`. A percent-encoded path gets no alternative, because the slash could
+    change its meaning: `/bucket%2F` names the bucket, but `/bucket%2F/` names an object.
     """
     path, bucket = head.raw_path, f"/{head.bucket}"
     if not head.bucket or head.key or path not in {bucket, f"{bucket}/"}:
