@@ -52,7 +52,10 @@ def with_cors(objects: Objects, reply: Reply, *, bucket: str, method: str, heade
 
 
 def _try_load_rules(objects: Objects, bucket: str) -> tuple[CorsRule, ...]:
-    """Loads the bucket's CORS rules. On failure it returns no rules, because the request was already handled."""
+    """Returns the bucket's CORS rules, or no rules if they cannot be loaded.
+
+    The request was already executed, so a failure to load the rules must not turn its reply into an error.
+    """
     try:
         return _load_rules(objects, bucket)
     except (Corrupt, Unavailable):

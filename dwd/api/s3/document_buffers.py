@@ -10,7 +10,7 @@ from dwd.base.units import KIB, MIB
 from dwd.runtime.files import Buffer
 
 UNCOUNTED_BYTES = 256 * KIB
-"""Documents up to this size do not count against the memory limit, and are never dropped."""
+"""The size up to which a document does not count against the memory limit. Such a document is never dropped."""
 BUFFERED_BYTES_MAX = 64 * MIB
 
 

@@ -39,7 +39,10 @@ LoadIssuer = Callable[[], Awaitable["SessionIssuer"]]
 
 @fast_dataclass
 class Exchange:
-    """One authenticated request, with the services that its handler needs. `filling` budgets upload buffers."""
+    """One authenticated request, with the services that its handler needs.
+
+    `filling` is the memory budget for upload buffers.
+    """
 
     head: RequestHead
     operation: Operation
@@ -125,7 +128,10 @@ class Exchange:
 
     @property
     def secure(self) -> bool:
-        """Whether this connection may carry an SSE-C key. A listener with TLS may take plain connections too."""
+        """Whether the client may send an SSE-C key on this connection.
+
+        This is decided per connection, because a TLS listener may also accept plain HTTP.
+        """
         return self.has_tls or self.options.customer_keys_over_http
 
     def url_of(self, key: str) -> str:
@@ -151,7 +157,10 @@ class Reply:
     body: Buffer = b""
     stream: AsyncGenerator[Buffer | list[Buffer], None] | None = None
     ahead: list[Buffer] = field(default_factory=list)
-    """Buffers prefetched from `stream`. Sending empties this list, and each list that `stream` yields."""
+    """Buffers that were prefetched from `stream`.
+
+    The sender empties this list as it writes. It also empties each list that `stream` yields.
+    """
     length: int | None = None
     object_bytes: int | None = None
     touched: Sequence[Touched] = ()

@@ -14,7 +14,10 @@ from dwd.net.middleware.request import Request
 
 
 class MainServer(Protocol):
-    """The daemon's S3 server. It supports every operation and enforces rate limits for the whole node."""
+    """The daemon's S3 server, as a gateway worker process sees it.
+
+    It supports every operation and enforces rate limits for the whole node.
+    """
 
     def is_needed(self, head: RequestHead, operation: Operation) -> bool:
         """Returns whether the main server must handle the request. This is called before authentication."""

@@ -58,8 +58,8 @@ EFFECTS: Mapping[Operation, Effect] = {
 }
 """Maps each operation to its effect, the category by which the middleware checks and audits it.
 
-DeleteObjects is only a LOOK because each of its keys becomes a separate request. Unlisted operations other than Get*
-are audited by default.
+DeleteObjects has the harmless effect LOOK, because each of its keys is checked as a separate request. An unlisted
+operation gets LOOK if its name starts with Get. Otherwise it gets POLICY, so that it is audited by default.
 """
 _S3, _LIST, _READ, _POLICY = Interface.S3, Effect.LIST, Effect.READ, Effect.POLICY
 """Aliases for speed: a global is looked up faster than an enum member."""
@@ -85,7 +85,8 @@ def build_middleware_request(head: RequestHead, operation: Operation, record: Ac
 async def run_request(middleware: Middleware, request: Request, work: Awaitable[Reply]) -> Reply:
     """Awaits `work`, then runs the middleware's `release` and `finish` stages.
 
-    `work` itself must run `screen` and `admit`. Errors from the work and the middleware propagate.
+    `work` itself must run the earlier stages, `check_before_auth` and `admit`. Errors from the work and the middleware
+    propagate.
     """
     reply: Reply | None = None
     context_token = None if request.effect is _READ else WRITING.set(request)

@@ -1,6 +1,6 @@
-"""AWS Signature Version 4, in the Authorization header and in the query (presigned URLs).
+"""Verifies AWS Signature Version 4, in the Authorization header or in the query of a presigned URL.
 
-Verification has three steps, because the middle one is a lookup. `read_claim` parses the credentials,
+Verification has three steps, so that this module needs no I/O. `read_claim` parses the credentials,
 the caller finds the secret of `claim.access_key`, and `verify` checks the signature.
 
 Invariants: the signature covers host and every x-amz-* header: as a signed header, in the query, or as the payload

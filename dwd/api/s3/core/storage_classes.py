@@ -1,7 +1,7 @@
 """Parses and renders storage classes and restore status.
 
-Archived objects are readable immediately, even on a remote tier. AWS clients check for a restored copy first, so
-archived objects always report one, with its expiry if it has one.
+In dwd, archived objects are readable immediately, even on a remote tier. But AWS clients check for a restored copy
+before they read. So an archived object is always reported as restored, with the copy's expiry time if there is one.
 
 Source: AWS PutObject, HeadObject (x-amz-restore), RestoreObject.
 """

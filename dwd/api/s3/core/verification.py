@@ -1,6 +1,6 @@
 """Verifies a streaming body's payload hash, chunk signatures, Content-MD5 and checksums.
 
-Work is given as a list of events over large buffers so that a caller may run `update` on a worker thread; calls must
+`update` takes a large buffer with all its chunk events, so that it is worth running on a worker thread. Calls must
 not overlap. The body is unverified until `finish` returns.
 
 Source: AWS "Signature calculations: transferring payload in multiple chunks (chunked upload)" for the chunk and

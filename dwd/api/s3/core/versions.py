@@ -106,7 +106,8 @@ def versions_document(
     restores: bool = False,
     metadata: Mapping[tuple[str, str], str] | None = None,
 ) -> Work[bytes]:
-    """Renders a ListVersionsResult. `user` owns the bucket. `restores` adds the RestoreStatus of archives.
+    """Renders a ListVersionsResult. `user` is the bucket's owner. With `restores`, archived objects get a RestoreStatus
+    element.
 
     `metadata` maps an object's key and version to extra XML for its entry.
     """

@@ -1,6 +1,7 @@
-"""Answers MinIO's health probes, and refuses its admin API in the form that `mc admin` displays.
+"""Answers MinIO's health probes, and rejects calls to its admin API with an error that `mc admin` can display.
 
-A bucket may be named minio. So only unsigned requests count as probes, and only admin clients' requests as admin calls.
+These paths start with /minio/, but a bucket may also be named minio. So a request counts as a probe only if it is
+unsigned, and as an admin call only if an admin client sent it.
 """
 
 from __future__ import annotations

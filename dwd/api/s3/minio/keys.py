@@ -38,7 +38,7 @@ def resolve_target(objects: Objects, target: RequestHead) -> RequestHead:
 
 
 async def resolve_source(exchange: Exchange, source: CopySource) -> CopySource:
-    """Returns the copy source with its key resolved. Raises as `require_unambiguous` does."""
+    """Returns the copy source with its key normalized by `resolve_key`. Raises as `require_unambiguous` does."""
     if (key := resolve_key(exchange.objects, source.bucket, source.key)) == source.key:
         return source
     await require_unambiguous(exchange, source.bucket, source.key, source.version)
@@ -46,10 +46,11 @@ async def resolve_source(exchange: Exchange, source: CopySource) -> CopySource:
 
 
 async def require_unambiguous(exchange: Exchange, bucket: str, sent_key: str, version: str = "") -> None:
-    """Refuses a request for a key such as "/a" if an object is stored under exactly that key. With the slash removed,
-    the request would read, overwrite or delete the object "a" instead.
+    """Rejects a request for a key such as "/a" if an object is stored under exactly that key.
 
-    REST, imports and other regions can store such keys. Only callers who may read the object learn the reason.
+    MinIO compatibility removes the leading slash, so the request would read, overwrite or delete the object "a"
+    instead. Keys with a leading slash can come from REST, imports and other regions. Only callers who may read the
+    object are told the reason.
     """
     objects, deadline = exchange.objects, exchange.deadline()
     try:

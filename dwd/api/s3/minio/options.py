@@ -34,7 +34,7 @@ def check_options(head: RequestHead, operation: Operation) -> None:
 
 
 def check_fields(fields: Mapping[str, str], operation: Operation) -> None:
-    """Checks headers, or the fields of an upload form. Raises InvalidArgument s3.not_implemented."""
+    """Raises InvalidArgument s3.not_implemented if a header or form field sets an unsupported MinIO option."""
     for name in fields:
         if name.startswith(_PREFIXES) and _changes_result(name, fields[name].lower(), operation):
             raise _unsupported_error(name)
