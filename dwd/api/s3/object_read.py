@@ -26,7 +26,7 @@ from dwd.runtime.files import Buffer
 
 
 class ReadRequest(Protocol):
-    """A request for the object that its head names."""
+    """A request to read one object. `head` holds the bucket, the key and the headers."""
 
     @property
     def head(self) -> RequestHead: ...

@@ -25,7 +25,7 @@ class GatewayOptions:
     domains: tuple[str, ...] = ()
     """Lowercase domains for virtual-hosted-style requests. If empty, only path-style requests are served."""
     website_domain: str = ""
-    """The domain under which bucket names are the host names of websites."""
+    """The domain for static websites. A bucket's website is served at BUCKET.DOMAIN."""
     proxies: TrustedProxies | None = None
     tls: ssl.SSLContext | None = None
     plain_too: bool = False
@@ -41,11 +41,14 @@ class GatewayOptions:
     operation_seconds: float = 30.0
     """The timeout for an operation's metadata work, and for each step of a transfer."""
     transfer_bytes_per_second_min: int = 128 * KIB
-    """A transfer's deadline is `operation_seconds` plus the time that its body takes at this rate."""
+    """The transfer rate that deadlines assume.
+
+    A transfer may take `operation_seconds` plus the time that its body takes at this rate.
+    """
     filling_bytes_max: int = 128 * MIB
     """The memory budget for upload buffers of up to one block each. A request waits for a buffer before reading on."""
     step_seconds: float = 0.25
-    """A client that takes longer than this to send 256 KiB continues without an upload buffer."""
+    """The time in which a client must send 256 KiB to count as fast. A slower client gets no upload buffer."""
     idle_seconds: float = 60.0
     """A request is aborted if its client sends or reads no body data for this long."""
     keep_alive_seconds: float = 75.0
@@ -66,5 +69,7 @@ class GatewayOptions:
     """Whether to log every request, at about 0.1 ms of CPU each. 5xx responses are logged even when this is off."""
 
     def transfer_seconds(self, size: int) -> float:
-        """Returns how long the cluster may work on `size` bytes. Waits for the client do not count."""
+        """Returns the timeout for an operation that transfers `size` bytes. Time spent waiting for the client is
+        excluded.
+        """
         return self.operation_seconds + size / self.transfer_bytes_per_second_min

@@ -14,7 +14,7 @@ from dwd.base.errors import Busy
 from dwd.runtime.budget import ByteBudget, Lease
 
 REQUESTS_MAX = 16
-"""During overload, this many concurrent requests run without queueing.
+"""The number of concurrent requests that run without queueing during overload.
 
 Further requests wait for a slot in a second pool of the same size.
 """

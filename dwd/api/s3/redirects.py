@@ -13,7 +13,10 @@ from dwd.base.errors import Conflict, DwError
 
 _SERVED_ELSEWHERE = frozenset({"geo.bucket_elsewhere", "geo.region_closed", "geo.region_removed"})
 _SIGNATURES = frozenset({"X-Amz-Signature", "Signature"})
-"""Signatures are dropped from redirects: they are valid only for this host, and must not reach logs."""
+"""The signature parameters, which are removed from redirect URLs.
+
+They are valid only for this host, and must not reach logs.
+"""
 
 
 def find_region_redirect(exchange: Exchange, error: DwError) -> Conflict | None:

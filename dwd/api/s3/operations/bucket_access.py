@@ -23,10 +23,9 @@ async def handle_get_policy(exchange: Exchange) -> Reply:
 
 
 async def handle_policy_status(exchange: Exchange) -> Reply:
-    """GET /bucket?policyStatus: GetBucketPolicyStatus.
+    """Handles GetBucketPolicyStatus, which reports whether the bucket's policy or ACL makes it public.
 
-    It tells whether the bucket is public by its policy or its access control list, also where there is no policy.
-    Source: AWS GetBucketPolicyStatus.
+    It succeeds even if the bucket has no policy. Source: AWS GetBucketPolicyStatus.
     """
     public = await exchange.access.is_open(exchange.caller, exchange.head.bucket, deadline=exchange.deadline())
     return xml_reply(policy_status_document(public=public))

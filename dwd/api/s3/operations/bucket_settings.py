@@ -1,4 +1,7 @@
-"""A bucket's settings: versioning, default encryption, replication, and those that are the same for every bucket."""
+"""Handles requests for a bucket's versioning, default encryption and replication.
+
+It also serves the settings that are the same for every bucket, such as the location.
+"""
 
 from __future__ import annotations
 

@@ -23,9 +23,10 @@ from dwd.runtime.turns import run_in_steps
 _LOCKING = (Action.PUT_BUCKET_VERSIONING, Action.PUT_BUCKET_OBJECT_LOCK_CONFIGURATION)
 _NAMESPACE = "x-amz-bucket-namespace"
 FIRST_REGION = "us-east-1"
-"""The only region in which creating a bucket that the caller already owns succeeds.
+"""The only region in which CreateBucket succeeds if the caller already owns the bucket.
 
-Clients retry after a failure. Options are applied after the bucket is created, so a retry applies any missing ones.
+Options such as tags are applied after the bucket is created. If that step fails, the client's retry applies the missing
+options.
 """
 
 

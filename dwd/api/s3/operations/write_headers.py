@@ -49,7 +49,8 @@ def make_header_copier(exchange: Exchange) -> Callable[[ObjectHeaders], ObjectHe
 async def read_requested_encryption(exchange: Exchange) -> Encryption | None:
     """Returns the requested encryption. Raises InvalidArgument for invalid headers.
 
-    An access denial takes precedence, because a policy that requires one algorithm also denies unknown ones.
+    If the headers are invalid and the write is also forbidden, the access error is raised instead. This is because a
+    policy that requires one algorithm also denies unknown algorithms.
     """
     head = exchange.head
     try:
