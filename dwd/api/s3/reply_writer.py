@@ -34,12 +34,12 @@ _SERVER = "dwd"
 GATHERED_BYTES_MAX = MIB
 """The most bytes that are combined into one write. Larger lists of buffers are written one buffer at a time.
 
-TLS may copy all data that it is given, however slowly the client reads.
+The limit bounds memory use, because TLS may copy all data that it is given, however slowly the client reads.
 """
 PACED_TLS_BYTES = 32 * KIB
-"""A slow client's bytes are encrypted in pieces of this size, which leaves most of its TLS buffer untouched."""
+"""The size of each TLS write to a slow client. Small writes leave most of the connection's TLS buffer unused."""
 FLUSHED_FROM_BYTES = 16 * KIB
-"""Smaller replies fit in the socket buffer and need no flush."""
+"""The reply size from which the write buffer is flushed. Smaller replies fit in the socket buffer."""
 MEASURE_SECONDS = 0.25
 """How long a download waits for its client before measuring the client's speed, and how long it measures."""
 
@@ -135,10 +135,11 @@ async def _write_span(
 async def _wait_for_client(
     request: web.BaseRequest, idle_seconds: float, *, flush: bool = False, unsent_max: int = 0
 ) -> None:
-    """Waits until the transport accepts more. Raises TimeoutError or ConnectionError.
+    """Waits until the transport accepts more data. Raises TimeoutError or ConnectionError.
 
-    With `flush` it waits until the transport is empty: closing TLS would give the rest only a few seconds.
-    With `unsent_max` it also waits until the kernel's queue is shorter than that.
+    With `flush`, it waits until the transport's buffer is empty. This matters because closing a TLS connection allows
+    only a few seconds to send buffered data. With `unsent_max`, it also waits until the kernel's send queue holds fewer
+    bytes than that.
     """
     connection, pace = _require_socket(request), current_pace()
     count_acknowledged = partial(acknowledged_bytes, connection)

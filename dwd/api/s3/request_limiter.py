@@ -1,13 +1,15 @@
-"""Limits a listener's concurrent requests, according to the work that they cause and the memory that they hold.
+"""Limits a listener's concurrent requests, to bound their work and memory.
 
-An active request holds a concurrency slot (`place`). Uploads over SMALL_BYTES and copies have slots of their own, so
-small requests never queue behind them. A request gives up its slot for good once its client has proved slow, or its
-large download begins. The byte budgets of the store pace the rest of its work.
+Each active request holds a concurrency slot. Copies and uploads over SMALL_BYTES use a separate pool of slots, so small
+requests never queue behind them. A request releases its slot early if its client turns out to be slow, or when a large
+download starts. From then on, only the store's byte budgets limit the request.
 
-A large upload or download also counts as a *transfer* until it ends. At the limit of transfers or of connections, the
-slowest client that is below the minimum rate is disconnected. If there is none, the new request is refused.
+A large upload or download also counts as a *transfer* until it ends. When the limit on transfers or connections is
+reached, the slowest client below the minimum rate is disconnected. If there is no such client, the new request is
+refused.
 
-Invariant: an admitted request never queues here again, and is never shed while its client keeps the minimum rate.
+Invariant: an admitted request never waits for a slot again. It is never disconnected while its client maintains the
+minimum rate.
 """
 
 from __future__ import annotations
@@ -31,16 +33,16 @@ from dwd.runtime.budget import ByteBudget, Lease
 
 SMALL_BYTES = 256 * KIB
 SLOW_SECONDS = 0.05
-"""A client counts as slow once the server has waited this long for it, in total, during one request."""
+"""The total time that one request may wait for its client before the client counts as slow."""
 RANK_SECONDS = 1.0
-"""While a limit is reached, the slow clients are measured this often. Otherwise they are not measured."""
+"""The interval between speed measurements of slow clients. They are measured only while a limit is reached."""
 FULL_QUEUE_SECONDS = 1.0
 """The longest wait for a slot while the transfer limit is reached.
 
 It is short because many of the waiting requests would be refused anyway.
 """
 CROWDED_SHARE = 0.8
-"""When more than this fraction of the connection limit is busy, new downloads are refused.
+"""The fraction of the connection limit that may be busy before new downloads are refused.
 
 The remaining connections serve small requests and errors.
 """
@@ -88,7 +90,7 @@ class RequestLimiter:
         """The requests in progress, by id."""
         self.transfers = 0
         self._watched: set[Ticket] = set()
-        """The requests that have waited for a client which has not yet proved slow."""
+        """The requests that have had to wait for their client, but for less than SLOW_SECONDS so far."""
         self._timer: asyncio.TimerHandle | None = None
         self._slow: dict[Ticket, RateCredit] = {}
         self._stalled: dict[Ticket, None] = {}
@@ -106,8 +108,8 @@ class RequestLimiter:
     async def admit(self, ticket: Ticket, headers: Mapping[str, str], line: str) -> bool:
         """Waits for a concurrency slot, and returns whether the request got one.
 
-        `line` is the S3 method or REST operation, and these queues take turns. Queueing is cheaper than rejecting,
-        because a rejected client retries.
+        `line` is the S3 method or REST operation. Each has its own queue, and the queues are served in turn. Queueing
+        is cheaper than rejecting, because a rejected client retries.
         """
         slots = self._small
         if _is_large(headers):
@@ -131,7 +133,10 @@ class RequestLimiter:
         return True
 
     async def admit_download(self, record: AccessRecord, reply: Reply) -> bool:
-        """Counts a large GET reply as a transfer, once. At the limit, closes the reply's stream and returns False."""
+        """Returns whether a GET reply may be sent. A large reply counts against the transfer limit, once per request.
+
+        If the limit is reached, closes the reply's stream and returns False.
+        """
         if (reply.length or len(reply.body)) <= SMALL_BYTES:
             return True
         ticket = self.admitted.get(record.request_id)

@@ -104,9 +104,9 @@ class S3Server:
         self._unwatch = telemetry.IN_FLIGHT.watch(lambda: self.active)
         self._main_server = main_server
         self.keeps_connections = True
-        """While false, each response closes its connection, so that the client reconnects to another process."""
+        """Whether to keep connections alive. It is turned off so that clients reconnect to another process."""
         self.admission: Callable[[], Admission] = lambda: Admission.OPEN
-        """Says whether the node is failed over, or stopping."""
+        """Returns whether the node is open for requests, failed over or stopping."""
         self.health = Health()
         self.queue = OverloadQueue(clock)
         self.other_regions: OtherRegions | None = None
@@ -347,7 +347,10 @@ class S3Server:
         return reply
 
     async def keep_rate(self, caller: str) -> None:
-        """Enforces the rate limit, raising Busy. It runs after authentication, so nobody can use up another's rate."""
+        """Enforces the caller's rate limit. Raises Busy if the limit is exceeded.
+
+        This runs after authentication, so that nobody can use up another caller's allowance.
+        """
         if self._rates is not None and (
             error := self._rates.take_or_refuse(caller, self._clock.monotonic(), "s3.slow_down")
         ):

@@ -1,7 +1,8 @@
 """Reads an HTTP request body as a BodySource, with an idle timeout. It sends `100 Continue` on the first read.
 
-Hazard: botocore misreads every later answer on a connection on which it was given a final status without the 100 it
-waited for, even where the body is empty. So reading a body always sends the 100; not reading closes the connection.
+Hazard: if botocore expects `100 Continue` but gets a final status, it misreads all later responses on that connection.
+This happens even with an empty body. So reading a body always sends the expected 100, and the connection is closed if
+the body is never read.
 """
 
 from __future__ import annotations

@@ -74,9 +74,10 @@ _BUCKET_OUT = metrics.counter(
 )
 
 ONLY_COUNTED = frozenset({"audit.full", "audit.too_many_refusals"})
-"""Errors that are counted, but not logged by default.
+"""The error codes that are counted but not logged by default.
 
-These refusals save disk space, and anyone can cause them. Logging each would use up the space that they save.
+The audit log rejects requests with these errors to save disk space. Anyone can trigger them, so logging each one would
+use up the saved space.
 """
 _LOG = structlog.get_logger("dwd.gateway")
 ANSWERS = frozenset({404, 409, 412, 416})
@@ -120,15 +121,15 @@ class AccessRecord:
     broken: str = ""
     """The error code, if this node rather than the client aborted the response."""
     is_shed: bool = False
-    """Whether the node had no room for the request."""
+    """Whether the request was rejected because the node was overloaded."""
     head: RequestHead | None = None
-    """Set once the operation is known."""
+    """The parsed request line and headers, or None until the operation is known."""
     facts: RequestFacts | None = None
-    """Set once the caller is known."""
+    """The request's attributes for policy conditions, or None until the caller is known."""
     bytes_in: int = 0
     bytes_out: int = 0
     trace: Recording | None = None
-    """Set while the request is traced."""
+    """The trace that is being recorded, or None if the request is not traced."""
 
 
 def count_shed() -> None:
@@ -150,7 +151,10 @@ def failed(request_id: str, error: BaseException) -> None:
 
 
 def finish_trace(record: AccessRecord, interface: str, seconds: float, clock: Clock) -> Exemplar | None:
-    """Ends the request's trace. While tracing is on, only requests whose traces are kept become exemplars."""
+    """Ends the request's trace, and returns an exemplar that links the latency metric to the request.
+
+    Returns None if the request was traced but its trace was not kept.
+    """
     if record.trace is None:
         return Exemplar(seconds, clock.unix_ms(), record.request_id, "")
     attributes: dict[str, Attribute] = {

@@ -41,7 +41,7 @@ CarryOut = Callable[[str, dict[str, str], BodySource, AccessRecord], Awaitable[R
 class Forwarding:
     """Implements `dwd.api.s3.main_server.OtherRegions`, and serves requests that other regions forward.
 
-    Create it before the links start.
+    Create it before starting `links`, the connections to other regions.
     """
 
     def __init__(self, links: GrpcLinks, federation: Callable[[], Federation | None]) -> None:

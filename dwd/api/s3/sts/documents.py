@@ -26,7 +26,10 @@ _PARAMETERS = {
     "GetCallerIdentity": set(),
     "GetSessionToken": {"DurationSeconds"},
 }
-"""The supported parameters by action. Others are rejected, because most of them are meant to restrict the session."""
+"""The supported parameters of each action.
+
+Other parameters are rejected rather than ignored, because most of them are meant to restrict the session.
+"""
 _NO_ROLE = "arn:xxx:xxx:xxx:xxxx"
 """A placeholder that means no role. MinIO's manual tells clients to send it if their SDK requires a role ARN."""
 _NAME = re.compile(r"[\w+=,.@-]{2,64}", re.ASCII)

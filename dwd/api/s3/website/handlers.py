@@ -1,7 +1,7 @@
-"""Serves a bucket as a website, and the operations on its configuration.
+"""Serves a bucket as a static website, and handles the operations on its website configuration.
 
-Invariant: a request to a website is anonymous, and can only read. Each object that it reads is authorised and audited
-like one of GetObject.
+Invariant: website requests are anonymous and read-only. Each object read is authorized and audited as in GetObject.
+
 Source: AWS "Website endpoints", "Configuring an index document".
 """
 
@@ -106,7 +106,7 @@ def _build_redirect(exchange: Exchange, redirect: Mapping[str, str], target: str
 
 
 def _add_query(url: str, query: str) -> str:
-    """Puts the visitor's query after the URL's own, and before its fragment."""
+    """Appends the request's query string to the URL's existing query, before any #fragment."""
     if not query:
         return url
     start, mark, fragment = url.partition("#")
