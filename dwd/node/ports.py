@@ -22,14 +22,17 @@ from dwd.runtime.files import Files
 from dwd.runtime.os_files import OsFiles
 
 Ways = Callable[[NodeId, Directory], AbstractAsyncContextManager[Directory]]
-"""Takes this node's ID and the nodes' addresses, and yields the addresses to dial for them."""
+"""A hook that can redirect connections to peers.
+
+It takes this node's ID and the directory of real addresses, and yields the directory of addresses to dial.
+"""
 
 
 @frozen
 class Disk:
     """How a node reaches its disks. `vfs` names the SQLite VFS of all databases, and is empty for the system's.
 
-    `holder` is kept alive with the disk: a VFS is registered only as long as the object that made it lives.
+    `holder` references the object that registered the VFS, because the VFS is unregistered when that object is freed.
     """
 
     files: Files
@@ -61,4 +64,7 @@ class Ports:
     """The module that runs the process of a device, and its first arguments."""
     alert_rules: RuleSource = field(default_factory=RuleSource)
     shard_module: tuple[str, ...] = ()
-    """Replaces the module that runs a shard process. Without it, a node with a custom VFS starts none."""
+    """An alternative module for running shard processes.
+
+    If it is empty, a node with a custom VFS starts no shard processes.
+    """

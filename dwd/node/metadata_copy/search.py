@@ -24,7 +24,7 @@ from dwd.runtime.config.paths import Paths
 from dwd.runtime.files import Files
 
 RESTORING = "restoring"
-"""Marks a data_dir that is being restored. The last step renames it to node.json."""
+"""The name of the file that marks a data_dir as being restored. The restore's last step renames it to node.json."""
 START_SECONDS = 1.0
 """How long a start waits for the manifests if a disk may be hung."""
 _DISCARD = f"to discard the copy instead, remove the directory `{DIRECTORY}` from each device"
@@ -93,9 +93,10 @@ def require_not_behind(
     skips_slow_disks: bool = False,
     lacks_disks_at_ms: int = 0,
 ) -> None:
-    """Raises SafetyRefused if data_dir is older than the copy, which a start would overwrite.
+    """Checks that data_dir is not older than the metadata copy, because starting would overwrite the newer copy.
 
-    If a disk is absent, pass the time as `lacks_disks_at_ms`, so that its copy can be checked when it returns.
+    Raises SafetyRefused if it is older. If a disk is absent, pass the current time as `lacks_disks_at_ms`. The copy on
+    that disk can then be checked when the disk returns.
     """
     paths = paths_of(settings)
     ends = {group: log.entries[-1] if log.entries else log.compacted for group, log in logs.items()}

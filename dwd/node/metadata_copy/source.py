@@ -54,7 +54,7 @@ class Cut:
 
     @property
     def content(self) -> object:
-        """A value that stays equal between cuts as long as there is nothing new to write."""
+        """A value for detecting changes. If it is equal for two cuts, the later cut has nothing new to write."""
         positions = [(group, status.replica, status.applied) for group, status in self.groups.items()]
         return () if self.superseded else (positions, self.nodes, self.devices, self.node_files)
 
@@ -83,13 +83,17 @@ class CopySource:
         self.host, self.log = host, log
         self._files, self._root, self._vfs, self._cluster = files, root, vfs, cluster
         self.copied: set[GroupId] = set()
-        """The groups of the last cut, and of the manifests that were loaded since."""
+        """The groups that are being copied: those in the last `Cut`, and those in any manifest loaded since."""
         self._replay_ends = {group: host.status(group).last for group in host.groups()}
         self._descriptors: dict[Path, File] = {}
         self._pinning = asyncio.Lock()  # one snapshot's read transaction would block the checkpoint of the next
 
     def find_unreplicated(self, nodes: int) -> dict[GroupId, GroupStatus]:
-        """Returns the groups whose only voter with data is on this node. A group that has failed keeps its copy."""
+        """Returns the groups that need a copy, because their only voter with data is on this node.
+
+        A failed group is included if it was already being copied, or if the cluster has too few `nodes` to replicate
+        it.
+        """
         groups = {}
         for status in map(self.host.status, self.host.groups()):
             was_copied = status.group in self.copied
@@ -102,7 +106,10 @@ class CopySource:
         return group in self._replay_ends
 
     def has_replayed(self, groups: Mapping[GroupId, GroupStatus]) -> bool:
-        """Returns whether the groups have applied the log that they started with. Until then, the copy is ahead."""
+        """Returns whether the groups have finished replaying their logs after startup.
+
+        Until then, the copy is newer than their databases.
+        """
         return all(
             status.failed or status.applied >= min(status.last, self._replay_ends.get(group, 0))
             for group, status in groups.items()
@@ -125,7 +132,10 @@ class CopySource:
         return sum(path.stat().st_size for path in self._find_database(group).parent.iterdir())
 
     def release_removed(self) -> None:
-        """Lets the file system reclaim removed databases. Blocks. Raises StorageFailed."""
+        """Closes the descriptors of deleted databases, so that the file system can reclaim their space.
+
+        Uses blocking I/O. Raises StorageFailed.
+        """
         for path in list(self._descriptors):
             if not self._files.exists(path):
                 self._descriptors.pop(path).close()

@@ -89,9 +89,9 @@ class CopyTarget:
         """Whether the device has a copy, or is getting one."""
         self.has_copy = False
         self.logged_at = self.committed_at = -math.inf
-        """The monotonic times of two captured states (`Cut`).
+        """How recent the copy is, as monotonic times.
 
-        `logged_at` is the newest state whose log entries are written. `committed_at` is the newest restorable state.
+        The copy has all log entries up to `logged_at`. A restore would recover the state as of `committed_at`.
         """
         self.wants_cut = False
         """Whether a task has ended, so that the next step need not wait for the next tick."""

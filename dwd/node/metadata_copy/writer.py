@@ -42,7 +42,10 @@ ENTRIES_BYTES = MIB // 2
 PAGES_BYTES = 2 * MIB
 REST_SECONDS_MAX = 1.0
 LOG_SHARE_MAX = 1 / 8
-"""The log's size relative to the snapshots. It bounds the space, the time of a restore and the cost of snapshots."""
+"""The maximum size of the copied log, as a fraction of the snapshots' total size. A longer log triggers a snapshot.
+
+This bounds the space used, the duration of a restore and the cost of snapshots.
+"""
 LOG_BYTES_MIN = MIB
 SPARE_SEGMENTS_MAX = 64
 """The number of extra log segments that are tolerated. Each snapshot and each restart begins a segment."""
@@ -78,7 +81,7 @@ class CopyWriter:
         self._content: object = None
 
     def has_reached(self, cut: Cut) -> bool:
-        """Returns whether the manifest on the disk has everything in the cut."""
+        """Returns whether the manifest on the disk is up to date with the state captured in `cut`."""
         return not self._finished and self._content == cut.content
 
     async def advance(self, cut: Cut) -> bool:

@@ -1,1 +1,1 @@
-"""What gateway workers and device processes share: how the daemon starts, calls and supervises them."""
+"""Starts, calls and supervises the daemon's child processes: gateway workers and device processes."""

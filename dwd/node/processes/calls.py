@@ -35,7 +35,10 @@ from dwd.runtime.tasks import Tasks
 
 CALL_SECONDS = 30.0
 GRACE_SECONDS = 1.0
-"""How long a caller waits past its deadline, because the other side knows the call's outcome better."""
+"""How long a caller keeps waiting after its deadline.
+
+The other process knows the call's outcome, so its late response is more useful than a local timeout.
+"""
 STALL_SECONDS = 3_600.0
 """The stream stall timeout. It is long because the supervisor already detects hung processes."""
 CALLS_MAX = 8_192

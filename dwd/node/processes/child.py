@@ -24,9 +24,10 @@ EXIT_SECONDS = 2.0
 
 
 class ChildProcess(ABC):
-    """A supervised process.
+    """A supervised child process.
 
-    `active` counts its requests, and `leaving` says that it got SIGTERM, both as of the last heartbeat.
+    `active` is the number of its requests in progress, and `leaving` says whether it has received SIGTERM. Each
+    heartbeat updates both.
     """
 
     def __init__(self, process: subprocess.Popen[bytes], line: IpcClient, clock: Clock, drain_seconds: float) -> None:

@@ -1,4 +1,7 @@
-"""Calls a method of an object in the other process. Its annotations say how arguments and results become JSON."""
+"""Implements remote method calls between the daemon and a child process.
+
+Arguments and results are encoded as JSON according to the method's type annotations.
+"""
 
 from __future__ import annotations
 
