@@ -225,7 +225,7 @@ class NodeRegions:
     def start(self, jobs: JobStore | None = None) -> None:
         """Starts the workers once this cluster is in a federation.
 
-        Without `jobs`, the worker that deletes this region's copies of buckets it has left is not started.
+        One worker deletes the local copy of each bucket that this region has left. It starts only if `jobs` is given.
         """
         self._run_once_when(lambda _: True, self._start_workers)
         if jobs is not None:

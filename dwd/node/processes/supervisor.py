@@ -27,15 +27,15 @@ from dwd.runtime.tasks import Tasks
 
 HEARTBEAT_SECONDS = 1.0
 RESTING_HEARTBEATS = 10
-"""An idle process gets a heartbeat only once in this many intervals."""
+"""The number of heartbeat intervals between two heartbeats to an idle process."""
 START_SECONDS = 120
 SILENT_SECONDS = 3
-"""After this long without a reply, the daemon accepts the worker's new connections."""
+"""How long a worker may leave a heartbeat unanswered before the daemon accepts new connections in its place."""
 SILENT_AT_STOP_SECONDS = 10
 """How long a stopping daemon waits for a hung worker. If the daemon waited longer, its supervisor would kill it."""
 BACKOFF_SECONDS_MIN = 0.25
 BACKOFF_SECONDS_MAX = 60.0
-"""The back-off is reset once a worker has run this long."""
+"""The longest delay before a restart. The delay is reset once a worker has run for this long."""
 
 _REPLACED = metrics.counter(
     "dwd.gateway.workers.replaced",
@@ -93,7 +93,9 @@ class WorkerProcess:
         self.replaced = 0
         self._delays = deque([0.0] * 5, maxlen=5)
         self.lag_seconds: float = 0.0
-        """The median delay of the last heartbeats, which a single pause does not raise."""
+        """The median response time of the last five heartbeats. The median is used so that a single pause has no
+        effect.
+        """
         self.on_crash: Callable[[int], None] = lambda _: None
         """Called with the number of a worker that has served requests and then exits without being drained."""
 

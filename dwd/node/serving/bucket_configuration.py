@@ -1,4 +1,4 @@
-"""Builds the admin service that needs the S3 API's parsers."""
+"""Builds the admin service for bucket configuration, which needs the S3 API's parsers."""
 
 from __future__ import annotations
 

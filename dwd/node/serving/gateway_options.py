@@ -27,7 +27,10 @@ HEAD_BYTES_MAX = 64 * KIB
 def gateway_options(
     settings: Settings, connections: int, tls: ReloadingTls | None, *, among: int = 1
 ) -> GatewayOptions:
-    """Returns the S3 options for one process. The connection and request limits are split over `among` processes."""
+    """Returns the S3 options for one process.
+
+    `among` is the number of processes that share the connection and request limits.
+    """
     rate = Rate(per_second=settings.s3.requests_per_second, burst=settings.s3.burst)
     version_2, proxies = settings.s3.signature_v2, settings.s3.trusted_proxies
     return GatewayOptions(

@@ -25,7 +25,10 @@ LIMITS = Limits(calls_max=128, calls_per_peer_max=64, streams_per_connection=16,
 
 
 class TokenAdmission:
-    """Implements `Bearers` and `Admission` of `dwd.net.rpc` using the local replica of the control group."""
+    """Authenticates and authorizes gRPC callers by their tokens, using the local replica of the control group.
+
+    It implements `Bearers` and `Admission` of `dwd.net.rpc`.
+    """
 
     def __init__(self, view: ControlView, freshness: Freshness, clock: Clock, rate: Rate) -> None:
         self._view = view

@@ -132,9 +132,9 @@ async def propose_cluster(
 
 
 async def _create_first_operator(meta: MetaClient, setting: SetSetting, deadline: float) -> None:
-    """Stores the setting from which the upgrade creates the first operator.
+    """Stores the setting that describes the first operator. Raising the control group's version creates that operator.
 
-    If an interrupted run already reached the version with operators, the upgrade has seen the setting.
+    Does nothing if an interrupted run already raised the version that far, because the setting was read then.
     """
     if meta.version(CONTROL_GROUP) < VERSION:
         await meta.control(setting, deadline=deadline)

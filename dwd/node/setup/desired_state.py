@@ -1,4 +1,4 @@
-"""Reads and checks what the environment asks `dwd quickstart` to set up.
+"""Reads and validates the environment variables that tell `dwd quickstart` what to set up.
 
 Invariant: errors never quote the access key's variables, because any of them may hold the secret by mistake.
 """

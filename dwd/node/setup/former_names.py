@@ -1,4 +1,4 @@
-"""The backup tables of release 1.2, derived from what the features declare."""
+"""Keeps the names of release 1.2's backup tables working. Their values now come from the features' declarations."""
 
 import dwd.node.features  # noqa: F401 - it registers the kinds
 from dwd.features.backup import saved_kinds

@@ -43,7 +43,10 @@ FIRST_USER = "admin"
 
 @frozen
 class Bootstrap:
-    """The state that the first run proposes. The `sealed_` fields are already encrypted."""
+    """The initial cluster state, which `dwd init` saves and the first `dwd run` commits.
+
+    The fields whose names start with "sealed" are already encrypted.
+    """
 
     cluster_name: str
     authority_certificate: bytes
@@ -64,7 +67,7 @@ class Bootstrap:
 
 @frozen
 class Initialised:
-    """What `dwd init` shows."""
+    """The details of a new cluster that `dwd init` prints."""
 
     cluster: ClusterId
     node: NodeId
