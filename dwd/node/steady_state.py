@@ -19,7 +19,10 @@ from dwd.raft.host.host_view import HostView
 from dwd.runtime import changes
 
 LEADER_SILENCE_SECONDS = 3.0
-"""A leader that has been silent this long may have moved, or may not know this node's address."""
+"""How long the control group's leader may be silent before this node counts as out of contact.
+
+After that, the leader may have moved, or may not know this node's address.
+"""
 
 
 class SteadyState:

@@ -94,7 +94,7 @@ class CopyTarget:
         The copy has all log entries up to `logged_at`. A restore would recover the state as of `committed_at`.
         """
         self.wants_cut = False
-        """Whether a task has ended, so that the next step need not wait for the next tick."""
+        """Whether the worker should update this copy before its next tick. Set after a load or a snapshot."""
         self._calls = DiskCalls()
         self._writer: CopyWriter | None = None
         self._update, self._snapshot = _Activity(RETRY_SECONDS_MAX), _Activity(SNAPSHOT_RETRY_SECONDS_MAX)

@@ -52,7 +52,10 @@ SPARE_SEGMENTS_MAX = 64
 SHRUNK_SHARE = 0.75
 SNAPSHOT_AGE_MS_MIN = 60_000
 SNAPSHOT_AGE_MS_MAX = 7 * DAY_SECONDS * 1000
-"""Deleted metadata and unnoticed corruption stay in a copy for at most this long."""
+"""The age at which a snapshot is replaced.
+
+Deleted metadata and unnoticed corruption stay in a copy for at most this long.
+"""
 
 
 class CopyWriter:

@@ -1,7 +1,8 @@
-"""`dwd pod prepare`: makes a pod of the Helm chart a node, before its daemon starts.
+"""`dwd pod prepare`: turns a pod of the Helm chart into a cluster node, before its daemon starts.
 
-The first pod creates the cluster, unless the join Secret names one. Other pods request a token there, and join.
-Each step may be repeated: Kubernetes runs this at every start of the pod, and again whenever it fails.
+The first pod creates the cluster, unless the join Secret already names a cluster. Other pods request a token through
+that Secret, and join. Each step is idempotent, because Kubernetes runs this command at every start of the pod and after
+every failure.
 """
 
 from __future__ import annotations

@@ -36,9 +36,10 @@ _log = structlog.get_logger("dwd.node")
 
 
 async def provision(folder: Path, settings: Settings, desired: DesiredState, context: AdminContext) -> None:
-    """Applies the desired state, and raises permanent errors.
+    """Applies the desired state to the running store.
 
-    It retries while the cluster is unavailable or full, so that the cluster can be repaired meanwhile.
+    It retries while the cluster is unavailable or full, so that the cluster can be repaired meanwhile. All other errors
+    are raised.
     """
     retry_seconds = 1
     while True:
@@ -62,7 +63,7 @@ async def provision(folder: Path, settings: Settings, desired: DesiredState, con
 async def _apply_file(context: AdminContext, settings: Settings, file: Path, operator_dir: Path) -> None:
     """Runs `dwctl apply` with a newly issued certificate.
 
-    The store owner's certificate may have expired or been moved.
+    The store owner's certificate is not used, because it may have expired or been moved.
     """
     await asyncio.to_thread(shutil.rmtree, operator_dir, ignore_errors=True)
     try:

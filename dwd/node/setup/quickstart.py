@@ -1,13 +1,13 @@
-"""`dwd quickstart`: a store of one node in one directory. It is an ordinary cluster, so other nodes can join it later.
+"""`dwd quickstart`: creates a single-node store in one directory. It is an ordinary cluster that others can join.
 
-    dwd.toml     the settings; written once, and then the owner's
+    dwd.toml     the settings; written once, and after that edited only by the owner
     env          the variables for S3 clients and dwctl, with the secret key
     operator/    the certificate for dwctl
     .minio       present if the store was created with --minio-compatible
-    .key-id      the ID of the key that the environment gave last
+    .key-id      the ID of the access key last specified in the environment
     identity/ data/
 
-Every step may be repeated, so a first start that broke off is simply run again.
+Every step is idempotent, so an interrupted first start can be run again.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ def prepare_store(
 ) -> Settings:
     """Creates the store if it does not exist, and returns its settings.
 
-    `listen` holds the addresses that were asked for, by key. Raises InvalidArgument, Conflict, StorageFailed.
+    `listen` maps listener names to the requested addresses. Raises InvalidArgument, Conflict, StorageFailed.
     """
     config = folder / CONFIG
     try:

@@ -1,1 +1,1 @@
-"""Processes that apply the log entries of shards, so that applying takes no time from the daemon."""
+"""Applies the shards' Raft log entries in separate processes, to take that load off the daemon."""

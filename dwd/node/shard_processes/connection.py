@@ -1,4 +1,4 @@
-"""A blocking connection between a thread of the daemon and one of a shard process. Neither event loop takes part.
+"""A blocking connection between a daemon thread and a thread in a shard process. It bypasses both event loops.
 
 A message is `[length u32][a list, as dwd.base.byte_lists]`. The Raft host bounds the size of its batches.
 """

@@ -6,7 +6,7 @@ from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP
 from dwd.runtime.serial import ThreadLane, ThreadLanes
 
 _RESERVED_LANES = frozenset(f"group-{group}" for group in (CONTROL_GROUP, AUDIT_GROUP))
-"""The names must match those in `dwd.raft.host.lifecycle`."""
+"""The work queues that get their own threads. The names must match those in `dwd.raft.host.lifecycle`."""
 
 
 class SeparateLanes(ThreadLanes):

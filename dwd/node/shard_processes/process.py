@@ -35,7 +35,7 @@ from dwd.runtime.tasks import Tasks
 from dwd.runtime.workers import WorkerRunner
 
 KEY_CHARACTERS_MAX = 200_000
-"""Limits the size of a heartbeat reply."""
+"""The limit on the total length of the keys in one heartbeat reply. It bounds the reply's size."""
 
 OpenServer = Callable[[], AbstractAsyncContextManager[MachineServer]]
 
@@ -50,7 +50,7 @@ class ShardProcessConfig:
 
 @frozen
 class ShardReport:
-    """The writes since the last heartbeat. `leaving` says that the process got SIGTERM."""
+    """A heartbeat reply, with each shard's write traffic since the last one. `leaving` is true after SIGTERM."""
 
     traffic: dict[GroupId, Traffic]
     has_more: bool

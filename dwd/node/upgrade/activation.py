@@ -26,7 +26,10 @@ from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles
 
 WAIT_SECONDS = 900.0
-"""How long to wait for the new release. It exceeds the supervisor's usual timeout, so the outcome is seen."""
+"""How long to wait for the new release to become ready.
+
+It exceeds the supervisor's usual timeout, so that the command can report the supervisor's result.
+"""
 POLL_SECONDS = 0.2
 
 

@@ -1,6 +1,7 @@
-"""Runs a node's offline migrations around its daemon: forward before anything is opened, backward once all is closed.
+"""Runs offline migrations: forward before the daemon opens its stores, and backward after it has closed them.
 
-So the binary that knows a migration also reverts it, before a rollback starts the earlier one.
+The backward run prepares for a rollback. The earlier release does not know a newer migration, so this one must revert
+it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What `dwd slot list` shows. It only reads files, so it works whatever else is broken."""
+"""Builds the output of `dwd slot list`. It only reads files, so it works whatever else is broken."""
 
 from __future__ import annotations
 

@@ -40,12 +40,12 @@ from dwd.runtime.os_files import OsFiles
 
 LIMITS = Limits(calls_max=64, calls_per_peer_max=16, streams_per_connection=16, connections_max=128, wide_area=True)
 RELOAD_SECONDS = 2.0
-"""How soon the supervisor presents a certificate that its daemon has renewed."""
+"""How often the supervisor checks whether the daemon has renewed the node's certificate."""
 _log = structlog.get_logger("dwd.slots")
 
 
 def configure_log(settings: Settings) -> None:
-    """Configures logging in the daemon's format, because both write to the same stream."""
+    """Configures the supervisor to log in the daemon's format, because both write to the same stream."""
     style = settings.telemetry.log_format
     logs.configure(node=settings.node.name, as_json=None if style is LogFormat.AUTO else style is LogFormat.JSON)
 
