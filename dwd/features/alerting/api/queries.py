@@ -145,5 +145,6 @@ def _resolve_limit(requested: int, default: int) -> int:
 
 
 async def add_status(context: FeatureContext, reply: Any) -> None:
+    """Adds the alert counts to a cluster status reply. Leaves them unset if they cannot be read."""
     with suppress(DwError):  # the counts are then unknown
         reply.alerts.CopyFrom(await count_alerts(alert_service(context)))

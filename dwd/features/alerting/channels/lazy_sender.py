@@ -1,4 +1,4 @@
-"""Sends through the stored channels. The vendors' code is not loaded while there is no channel."""
+"""Sends notifications through the stored channels, and imports the vendors' code only on first use."""
 
 from __future__ import annotations
 

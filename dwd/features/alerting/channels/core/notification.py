@@ -46,11 +46,14 @@ class Attachment:
 
 @frozen
 class Notification:
-    """One message. All its texts are plain: each channel escapes them, and cuts them to its vendor's limits."""
+    """One message to a channel.
+
+    Its texts are plain text. Each channel escapes them, and truncates them to its vendor's limits.
+    """
 
     action: Action
     dedup_key: str
-    """Names the incident. Its triggers, its acknowledgement and its resolution have the same key."""
+    """The key that identifies the incident. Its triggers, acknowledgment and resolution all carry this key."""
     delivery_id: str
     """The message's ID, which stays the same across retries. Receivers use it to drop duplicates."""
     cluster: str
@@ -79,7 +82,7 @@ class Delivered:
 
 @frozen
 class Retry:
-    """The notification may or may not have arrived, and a retry can succeed. `reason` contains no secret."""
+    """A temporary failure, which is worth retrying. The notification may have arrived. `reason` contains no secret."""
 
     reason: str
     after_seconds: float = 0.0
@@ -88,7 +91,7 @@ class Retry:
 
 @frozen
 class Refused:
-    """No attempt can succeed until an operator changes something. `reason` holds no secret."""
+    """A permanent failure: retries cannot succeed until an operator changes something. `reason` contains no secret."""
 
     reason: str
     hint: str = ""

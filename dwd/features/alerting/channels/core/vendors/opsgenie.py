@@ -1,4 +1,6 @@
-"""Builds OpsGenie requests. The dedup key is the alert's alias, and a message becomes a lowest-priority alert.
+"""Builds OpsGenie requests. The dedup key is used as the OpsGenie alias.
+
+A notification without an incident, such as a report, becomes an alert of the lowest priority.
 
 Hazard: OpsGenie answers 202 before it acts. It does not tell dwd of a team or a schedule that does not exist.
 Source: Atlassian, "Alert API" and "Heartbeat API" of OpsGenie.
@@ -19,7 +21,7 @@ from dwd.features.alerting.channels.core.notification import Action, Notificatio
 ENDPOINT = "https://api.opsgenie.com"
 ENDPOINT_EU = "https://api.eu.opsgenie.com"
 ENDPOINT_JSM = "https://api.atlassian.com/jsm/ops/integration"
-"""Jira Service Management, the successor of OpsGenie, serves the same API for alerts here."""
+"""The base URL of Jira Service Management, the successor of OpsGenie. It serves the same alert API."""
 PRIORITIES = {"critical": "P1", "warning": "P3", "info": "P5"}
 MESSAGE_MAX = 130
 DESCRIPTION_MAX = 15_000
@@ -32,7 +34,7 @@ LABELS_MAX = 16
 LABEL_MAX = 180
 """These limits keep the details below OpsGenie's maximum of 8,000 characters."""
 _HTML = str.maketrans({"<": "&lt;"})
-"""OpsGenie renders tags of HTML. The other characters stay as they are, because the text also goes out as SMS."""
+"""Escapes "<", because OpsGenie renders HTML tags. Nothing else is escaped, because the text is also sent as SMS."""
 _ALIAS = re.compile(r"[A-Za-z0-9][A-Za-z0-9._:-]{0,511}")
 
 

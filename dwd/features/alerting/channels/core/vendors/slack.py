@@ -1,4 +1,6 @@
-"""Slack's incoming webhooks. All text is plain, so no name can mention a channel or hide a link.
+"""Builds requests for Slack's incoming webhooks.
+
+All text is sent as plain text, so a user-chosen name cannot mention a channel or hide a link.
 
 Source: Slack, "Sending messages using incoming webhooks", "Formatting message text" and the Block Kit reference.
 """

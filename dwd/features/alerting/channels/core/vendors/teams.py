@@ -14,7 +14,10 @@ from dwd.features.alerting.core.rule import Severity
 
 LINE_MAX = 1_000
 DETAILS_MAX = 7_000
-"""Teams accepts 28 KB, counted in UTF-16. The details and the other three lines stay below half of that."""
+"""The size limit of a card's details.
+
+Teams accepts 28 KB, counted in UTF-16. The details and the card's other three lines therefore stay below 14 KB.
+"""
 _COLOURS = {Severity.CRITICAL: "Attention", Severity.WARNING: "Warning", Severity.INFO: "Accent"}
 
 

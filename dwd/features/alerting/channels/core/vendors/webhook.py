@@ -1,4 +1,4 @@
-"""The generic webhook: dwd's own JSON, signed together with the time so that an old request cannot be replayed.
+"""Builds generic webhook requests in dwd's own JSON format. The signature covers the time, to prevent replays.
 
     X-Dwd-Delivery: ID                      the same on every attempt
     X-Dwd-Signature: t=SECONDS,v1=HEX       HEX = HMAC-SHA256(key, SECONDS "." body)
