@@ -39,7 +39,7 @@ class Inhibition:
 
 @frozen
 class Rule:
-    """One alert rule. `summary` and `command` name labels in braces: "dwctl why {node}".
+    """One alert rule. `summary` and `command` are templates with label names in braces: "dwctl why {node}".
 
     An alert fires once its condition has held for `for_seconds`. It is resolved once the condition has not held for
     `clear_seconds`. Alerts that agree in the labels `group_by` are sent as one message.

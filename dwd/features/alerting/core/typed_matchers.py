@@ -13,7 +13,7 @@ from dwd.features.alerting.core.matchers import Matcher, all_match, parse_matche
 from dwd.features.alerting.core.rule import Rule, Severity
 
 _NAMES = frozenset({"node", "region", "channel"})
-"""These labels' values are lowercase names. The named resource need not exist yet."""
+"""The labels whose values are lowercase resource names. The named resource need not exist yet."""
 _QUOTED = re.compile(r"""(["'])(.*)\1""")
 
 

@@ -1,7 +1,7 @@
-"""Finds a value that is unusual for its time of day, or of the week.
+"""Detects a metric value that is unusual for its time of day or week. A season is one such day or week.
 
-The baseline is the median of the same time in the other seasons. A residual is a value minus its baseline. The
-score is the newest residual in units of the usual one:
+The baseline is the median at the same time in the other seasons. A residual is a value minus its baseline. The
+score is the newest residual divided by the typical residual:
 
     z = residual / (1.4826 * median of |earlier residuals|)
 
@@ -23,11 +23,14 @@ from dwd.runtime.observability.query import Labels, Span
 
 SAMPLES_MIN = 100
 SEASONS_MIN = 3
-"""The fewest values whose median ignores an outlier."""
+"""The minimum number of earlier seasons. A median needs three values to ignore one outlier."""
 TO_DEVIATION = 1.4826
 """The factor that converts the median absolute residual to a standard deviation, for a normal distribution."""
 SPREAD_SHARE_MIN = 0.1
-"""The minimum spread as a share of the baseline, because busy hours vary more than quiet ones."""
+"""The lower bound on the typical deviation, as a fraction of the baseline.
+
+It grows with the baseline because busy hours vary more than quiet ones.
+"""
 EVERY_SECONDS = 300
 
 

@@ -1,6 +1,6 @@
 """Defines what all conditions share: their inputs, and their three possible states.
 
-Invariant: a missing value never counts as a good one. Whatever it could hide is `UNKNOWN`.
+Invariant: missing data never counts as healthy. Any result that depends on it is `UNKNOWN`.
 """
 
 from __future__ import annotations

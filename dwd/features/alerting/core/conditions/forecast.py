@@ -1,6 +1,6 @@
 """Predicts when a shrinking resource will run out.
 
-Source: the line is fitted by least squares, as Prometheus's `predict_linear` does, so that both come to one result.
+Source: the line is fitted by least squares, as Prometheus's `predict_linear` does, so that both give the same result.
 """
 
 from __future__ import annotations
@@ -19,7 +19,10 @@ EVERY_SECONDS = 600
 
 @frozen
 class Forecast(SignalCondition):
-    """Is true for each series that will reach 0 within `within_seconds` if its trend over `span` continues."""
+    """A condition that holds for each series predicted to reach 0 within `within_seconds`.
+
+    The prediction extends the trend observed over `span`.
+    """
 
     span: Span
     within_seconds: float

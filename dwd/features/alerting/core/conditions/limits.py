@@ -62,7 +62,7 @@ class Threshold(SignalCondition):
 
 @frozen(kw_only=False)
 class Rate(SignalCondition):
-    """Is true for each counter that increased by `at_least` or more in the signal's window."""
+    """A condition that holds for each counter that increased by `at_least` or more in the signal's window."""
 
     at_least: float
     says: str

@@ -12,14 +12,17 @@ from dwd.features.alerting.core.conditions.condition import ConditionResult, Ins
 from dwd.runtime.observability.query import NODE, NOW, Labels, Query, Read, Series, Span
 
 MEMBER = "member"
-"""The label that names the node which a gauge describes, when another node reports it. Alerts call it `node`."""
+"""The label that says which node a gauge is about, when a different node reports the gauge.
+
+Alerts rename this label to `node`.
+"""
 LIVE_SECONDS = 4
 """The evaluation interval for gauges. It is short, because their values are read live."""
 SAMPLED_SECONDS = 20
 JUDGEMENTS_IN_WINDOW = 60
-"""About how many times a signal is evaluated per window.
+"""The approximate number of times that a signal is evaluated per query window.
 
-A long window is read from disk, and changes little from one sample to the next.
+Signals with long windows are thus evaluated less often. They are read from disk, and change little between samples.
 """
 
 

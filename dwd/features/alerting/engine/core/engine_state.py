@@ -22,7 +22,7 @@ from dwd.features.alerting.engine.core.values import (
 from dwd.meta.core.control.events.commands import RecordEvent
 
 JUMP_MS = 2_000
-"""The wall clock has jumped if it differs from the elapsed time by more than this."""
+"""The threshold for detecting a wall clock jump: how far that clock may deviate from the elapsed time."""
 CHANGE_BYTES = 600 * 1024
 """The approximate write budget of one evaluation round. The next round handles the remaining changes.
 

@@ -13,7 +13,7 @@ from dwd.meta.core.control.events import commands as events
 from dwd.meta.core.control.events.table import SUBJECTS_MAX, is_subject
 
 APART_MAX = 5
-"""If more alerts than this change at once, they share one event."""
+"""The most alerts that get separate events when they change at once. A larger batch shares one event."""
 CAUSE_MS = 15 * 60 * 1000
 _SUBJECTS = {"device": "device", "job_id": "job", "group": "group", "bucket": "bucket", "node": "node"}
 """Maps labels to the kinds of event subjects, the most specific first."""

@@ -24,7 +24,7 @@ from dwd.features.alerting.engine.core.silences import Muter
 from dwd.features.alerting.engine.core.values import Alert, Group, Incident, Policy, Silence, State
 
 PER_RULE_MAX = 5
-"""Once a rule has this many open groups, its further alerts share one group, whatever their labels."""
+"""The limit on a rule's open alert groups. Beyond it, the rule's alerts share one group, whatever their labels."""
 UPDATE_MS_MIN = 30 * 1000
 UPDATE_MS_MAX = 5 * 60 * 1000
 """The bounds on the delay before further alerts of a group are sent.
@@ -33,7 +33,10 @@ The delay doubles with each update or new incident.
 """
 STORM_INCIDENTS = 5
 STORM_PAGE_MS = 60 * 60 * 1000
-"""A group with STORM_INCIDENTS open incidents pages at most this often. Alerts in between are sent as updates."""
+"""The minimum time between pages during an alert storm, in which a group has STORM_INCIDENTS open incidents.
+
+Alerts that fire in between are sent as updates to the latest incident.
+"""
 INCIDENT_BYTES = 800
 PIECE = 100
 

@@ -1,9 +1,9 @@
 """Builds and queues notifications. A delivery stays queued until its channel accepts it or an operator drops it.
 
 Invariants:
-* the deliveries of one channel and dedup key are made in order: only the first that is not dead may be tried,
-  or the last one where all are dead;
-* nothing that was superseded is sent later. A resolution that arrived ends all deliveries before it.
+* the deliveries of one channel and dedup key are made in order: only the first that is not a dead letter may be
+  tried. If all are dead letters, only the last may be tried;
+* a superseded notification is never sent. Delivering a resolution cancels the incident's earlier deliveries.
 """
 
 from __future__ import annotations
@@ -35,11 +35,11 @@ from dwd.features.alerting.engine.core.values import Alert, Delivery, Posted, pa
 
 FAILED_RULE = "AlertDeliveryFailed"
 ATTEMPTS_MAX = 12
-"""With back-off, these attempts take 9 to 19 minutes."""
+"""The number of attempts before a delivery becomes a dead letter. With back-off, they take 9 to 19 minutes."""
 BACKOFF_SECONDS_MIN = 1.0
 BACKOFF_SECONDS_MAX = 300.0
 DEAD_RETRY_MS = 15 * 60 * 1000
-"""A dead letter that was never refused is still retried at this interval, in case the network was down."""
+"""How often a dead letter is retried, in case the network was down. One that the vendor refused is not retried."""
 PER_CHANNEL_MAX = 500
 TEXT_CHARACTERS_MAX = 200
 POSTED_KEPT_MS = 40 * DAY_MS

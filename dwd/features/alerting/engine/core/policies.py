@@ -57,9 +57,10 @@ def route(policy: Policy, alert: Alert, channels: Sequence[Channel], waited_ms: 
 
 
 def repeat_seconds(policy: Policy) -> int:
-    """Returns how often a pager is sent a trigger again, even under a policy without reminders.
+    """Returns the interval at which an incident's trigger is resent to pagers, even if the policy has no reminders.
 
-    A repeat pages only where the vendor has no open incident: it dropped the trigger, or somebody closed it too early.
+    Resending pages somebody only if the vendor has no open incident. That happens if the vendor lost the trigger, or
+    somebody closed the incident too early.
     """
     return policy.remind_seconds or BUILT_IN.remind_seconds
 
