@@ -26,9 +26,12 @@ ASK_SECONDS = 3.0
 SETTLE_SECONDS = 45.0
 """The time that the workers of a new daemon or a new control group leader need to set their gauges."""
 PAUSE_SECONDS = 20.0
-"""After a gap this long between evaluations, the node counts as a new leader."""
+"""The longest normal gap between evaluations. After a longer gap, the node acts as a newly elected leader."""
 JUDGEMENTS_IN_WAIT = 10
-"""A rule with a long delay to fire or resolve is evaluated only about this many times in that delay."""
+"""The approximate number of evaluations during a rule's delay before it fires or resolves.
+
+Rules with long delays are thus evaluated less often.
+"""
 
 _log = structlog.get_logger("dwd.alerting")
 

@@ -30,7 +30,10 @@ from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.tasks import Tasks
 
 CONNECTIONS = 4
-"""Requests that one process works on at a time, so that a shard's checkpoint does not hold up the others."""
+"""How many requests a shard process handles at once.
+
+Several are allowed so that one shard's checkpoint does not block the other shards.
+"""
 SILENCE_SECONDS = 4
 """The heartbeat timeout of a shard process.
 

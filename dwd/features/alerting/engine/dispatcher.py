@@ -51,13 +51,14 @@ class NotificationDispatcher:
         self._store, self._channels, self._tasks, self._tenure, self._rng = store, channels, tasks, tenure, rng
         self._busy: set[str] = set()
         self._accepted: dict[str, int] = {}
-        """For each channel, the number of a delivery that it accepted but the control group has not yet recorded."""
+        """Maps each channel to a delivery that succeeded, but whose success is not yet stored in the control group."""
         self._last_error: Exception | None = None
         self.idle_seconds = IDLE_SECONDS
         self._on_done = on_done
 
     @property
     def quiet_seconds(self) -> float:
+        """How long the worker may sleep in an idle cluster. It is 0 while deliveries are queued."""
         return 0.0 if self._store.last.deliveries else UNTIL_CHANGE
 
     async def work(self) -> Progress:

@@ -32,13 +32,16 @@ WATCHING_SECONDS = 30.0
 JUDGEMENT_SECONDS = 20.0
 """The maximum age of rule results. Older results are discarded, because the process must have stalled."""
 UNWRITABLE_SECONDS = 30.0
-"""The control group counts as unwritable once all its leader's writes have failed for this long."""
+"""How long all of the leader's writes must fail before the control group counts as unwritable."""
 OWN_RULES = frozenset({QUORUM_RULE, FAILED_RULE})
 """The rules that the engine evaluates itself, without metrics."""
 
 
 class Evaluation:
-    """The worker that evaluates rules. `leads` says whether this node leads a control group that supports alerts."""
+    """The worker that evaluates the alert rules.
+
+    `leads` returns true if this node leads the control group, and that group's version supports alerts.
+    """
 
     name = "alerting.evaluate"
 

@@ -26,7 +26,7 @@ All nodes have a fixed order. A node probes this many nodes at the start of that
 itself.
 """
 SHORT_TERM_TIMEOUTS = 12
-"""A term is short if it ends within this many election timeouts, of at least a second each."""
+"""The longest Raft term that counts as short, in election timeouts. Each timeout counts as at least one second."""
 SHORT_TERMS_MAX = 5
 """How many consecutive short Raft terms a node with a full disk tolerates.
 
@@ -53,6 +53,7 @@ class ControlQuorum:
         return hex_id(self._node) if row is None else row.name
 
     def is_led(self) -> bool:
+        """Returns whether the control group has a stable leader from which this node has recently heard."""
         leader = self._host.leader_node(CONTROL_GROUP)
         return not self._are_leaders_resigning() and leader != 0 and self._host.last_contact(leader) <= SILENCE_SECONDS
 

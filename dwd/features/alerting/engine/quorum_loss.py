@@ -33,7 +33,7 @@ from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 START_SECONDS = 60.0
-"""How long a node that has just started waits for the others."""
+"""How long a newly started node waits for a leader before it may report a quorum loss."""
 STILL_SECONDS = 10.0
 """The longest gap between two quorum checks that can count as time without a leader.
 
@@ -54,7 +54,7 @@ class Quorum(Protocol):
         ...
 
     def is_led(self) -> bool:
-        """Returns whether this node hears from a leader."""
+        """Returns whether the control group has a leader from which this node has recently heard."""
         ...
 
     def votes(self) -> bool:
@@ -81,7 +81,7 @@ class OutageStore(Protocol):
 
 @dataclass(slots=True, kw_only=True)
 class _Sending:
-    """What this node has done about the present outage. Times are monotonic."""
+    """This node's progress in sending the alert for the current outage. Times are monotonic."""
 
     speaker: bool = False
     asked: float = float("-inf")
@@ -123,6 +123,7 @@ class QuorumLossNotifier:
 
     @property
     def quiet_seconds(self) -> float:
+        """How long the worker may sleep in an idle cluster. It is 0 during an outage."""
         return 0.0 if self.outage is not None else UNTIL_CHANGE
 
     async def work(self) -> Progress:

@@ -24,7 +24,10 @@ _URGENCY = {State.FIRING: 0, State.ACKNOWLEDGED: 1, State.PENDING: 2}
 
 @frozen
 class AlertSnapshot:
-    """The alerts at one moment. If `stale`, the control group's leader did not answer, and they were read locally."""
+    """The alerts at one moment.
+
+    `stale` means that they were read from the local replica, because the control group's leader did not respond.
+    """
 
     stored: EngineState
     config: AlertContext
@@ -38,7 +41,11 @@ class AlertSnapshot:
         return next((incident for incident in self.stored.incidents.values() if alert.number in incident.alerts), None)
 
     def unrouted_rules(self) -> tuple[str, ...]:
-        """Returns the critical rules whose alerts reach no channel, ignoring routes that require a label's value."""
+        """Returns the critical rules whose alerts would reach no channel.
+
+        Each rule is tested with an alert that has no labels of its own, so routes that require such a label do not
+        count.
+        """
         ordered = policies.sort_policies(self.stored.policies)
         rules = effective_rules(self.config.rules, self.stored.tunings).values()
         samples = (Alert(rule=rule.name, labels=(), severity=rule.severity, since_unix_ms=0) for rule in rules)

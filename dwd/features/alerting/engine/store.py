@@ -1,12 +1,12 @@
 """Stores the engine's state as records in the control group, and changes it one transaction at a time.
 
-    alerts/head              every change rewrites it, and names the revision that it expects
+    alerts/head              the root record, which every change rewrites with compare-and-swap
     alerts/open/KIND/NAME    alerts, incidents, deliveries, silences, policies, tunings, and the keys of reports
     alerts/message/NUMBER    a message body, deleted with its last delivery
     alerts/history/NUMBER    the latest resolved alerts
 
-Invariant: the revision of the head names one state of everything else. It is read first, so a state that was read
-while it changed carries a stale revision, and no change can be built on it.
+Invariant: the head's revision identifies the state of all other records, and is read before them. A read that
+overlaps a change therefore has a stale revision, and any write based on that read is rejected.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Runs one evaluation round as a single change: rule results update alerts, and alerts produce messages."""
+"""Runs one evaluation round as one transaction: updates alerts from the rule results, then queues notifications."""
 
 from __future__ import annotations
 

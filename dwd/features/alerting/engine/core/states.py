@@ -27,12 +27,18 @@ from dwd.features.alerting.engine.core.values import Alert, State, parse_prefixe
 ALERTS_PER_RULE_MAX = 1_000
 ALERTS_MAX = 3_000
 ALERTS_PER_RULE_SURE = 20
-"""Each rule may have this many alerts regardless of ALERTS_MAX, so that a storm cannot crowd out other rules."""
+"""The number of alerts guaranteed to each rule, even beyond ALERTS_MAX.
+
+This keeps one rule's alert storm from crowding out the other rules.
+"""
 EXPLANATION_CHARACTERS_MAX = 300
 EXPLAIN_MS = 5 * 60 * 1000
 """The minimum interval between updates to a fired alert's value and explanation."""
 EXPLAIN_PENDING_MS = 20 * 1000
-"""The update interval for pending alerts. Most are pending for less than EXPLAIN_MS, and would never be updated."""
+"""The minimum interval between updates to a pending alert's value and explanation.
+
+It is shorter than EXPLAIN_MS, because most alerts do not stay pending for that long.
+"""
 ALERT_BYTES = 560
 """The size of an alert's record without its texts."""
 PIECE = 100

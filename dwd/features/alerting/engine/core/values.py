@@ -1,9 +1,9 @@
 """Defines the records that the engine stores in the control group.
 
 There are two kinds of time. Fields that end in `unix_ms` are for people and for the calendar. Fields that end in
-`steady_ms` are for timers: steady time is the wall clock plus an offset that takes its jumps out (`Head.offset_ms`).
+`steady_ms` are for timers: steady time is the wall clock plus an offset that cancels its jumps (`Head.offset_ms`).
 
-Hazard: these values are records. They may only gain fields, and those need defaults.
+Hazard: these types are stored. They may only gain fields, and those need defaults.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ class Head:
     holds: Mapping[str, int] = field(default_factory=dict)
     """The steady time until which each channel is paused by its Retry-After."""
     outage_ended_unix_ms: int = 0
-    """When the last control group quorum loss in the history ended."""
+    """The end time of the latest control group quorum loss that the alert history records."""
 
 
 @frozen
@@ -89,7 +89,7 @@ class Alert:
 
 @frozen
 class Group:
-    """What alerts must have in common to share an incident."""
+    """The key by which alerts are grouped. Only alerts with equal keys can share an incident."""
 
     rule: str
     severity: Severity
@@ -122,7 +122,10 @@ class Incident:
 
 @frozen
 class Delivery:
-    """One message for one channel. The message is a record of its own, which all its deliveries share."""
+    """An outbox entry: one message to send to one channel.
+
+    `message` is the number of a separate record, which all deliveries of that message share.
+    """
 
     number: int
     channel: str
@@ -155,7 +158,10 @@ class Delivery:
 
 @frozen
 class Silence:
-    """Mutes the alerts that match all its matchers. A node's maintenance silence has no number and is not stored."""
+    """Mutes the alerts that match all its matchers.
+
+    A node in maintenance gets an implicit silence, which has no number and is not stored.
+    """
 
     number: int = 0
     matchers: tuple[Matcher, ...]
