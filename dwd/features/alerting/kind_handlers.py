@@ -1,4 +1,4 @@
-"""Alert channels, escalation policies and changes to rules in a configuration file."""
+"""Lets a configuration file manage alert channels, escalation policies and rule overrides."""
 
 from __future__ import annotations
 

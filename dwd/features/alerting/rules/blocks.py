@@ -13,7 +13,10 @@ _UNCOUNTED = Threshold(level("dwd.blocks.uncounted"))
 
 
 def _make_count_condition(signal: Signal, says: str) -> Incomplete:
-    """Returns a threshold on a block count that cannot clear until every shard's leader has counted its blocks."""
+    """Returns a condition that holds while a block count is above zero.
+
+    Its alert cannot clear until every shard's leader has counted its blocks.
+    """
     return Incomplete(Threshold(signal, says=says), _UNCOUNTED, "block counts are missing for some shards")
 
 
