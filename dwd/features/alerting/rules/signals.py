@@ -45,5 +45,8 @@ def _make_matchers(where: dict[str, str]) -> tuple[Matcher, ...]:
 UPTIME = level("dwd.process.uptime", NODE, unit=Unit.SECONDS)
 STARTS = increase("dwd.process.starts", NODE, seconds=15 * MINUTE)
 LEADERLESS = level("dwd.raft.leaderless", NODE)
-"""Every node has this series for as long as it reports its state at all."""
+"""The number of leaderless Raft groups on each node.
+
+Every node that reports its state has this series, so its absence shows that a node's metrics are missing.
+"""
 MEMBER_DOWN = flag("dwd.cluster.member.down", MEMBER, of_leader=True)

@@ -89,7 +89,8 @@ class Stalls:
     def _make_progress_key(self, row: JobRow, stalled: Collection[str]) -> str:
         """Returns a key that changes with the job's progress, or an empty string while the job waits by design.
 
-        Each attempt clears the last failure from the row, so a key that is in `stalled` stays stalled.
+        `stalled` holds the keys that were already stalled. They stay stalled even if the job's row shows no failure,
+        because each retry clears the last failure.
         """
         paused = row.state is JobState.PAUSED
         key = f"{row.job} {paused} {row.step} {row.done} {zlib.crc32(row.cursor)}"

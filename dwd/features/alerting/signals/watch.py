@@ -23,14 +23,14 @@ from dwd.runtime.worker import Progress
 
 SAVE_SECONDS = 1.0
 SILENT_SECONDS = 60.0
-"""How long before a shard that no node reports counts as dead, even if an unresponsive node may hold it."""
+"""How long to wait for unresponsive nodes that may hold a missing shard. After that, the shard counts as dead."""
 QUIET_SECONDS = 30.0
 """The refresh interval of the gauges on an idle node.
 
 Devices are checked more often, because only their state can change without a notification.
 """
 STALE_SECONDS = 60.0
-"""Older samples are not reported, so that a paused worker does not keep reporting good health."""
+"""The maximum age of a reported sample. Without this limit, a paused worker would keep reporting good health."""
 
 
 class StateWatch:

@@ -1,4 +1,4 @@
-"""Makes the calls of a plan in the operator's name, so each is authorized and audited like a single command."""
+"""Executes a plan's admin API calls as the operator, so that each is authorized and audited like a manual command."""
 
 from __future__ import annotations
 

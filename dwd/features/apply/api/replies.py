@@ -40,6 +40,9 @@ def describe_plan(plan: Plan) -> pb.ClusterFilePlan:
 
 
 def shorten_notes(notes: list[str]) -> list[str]:
-    """Returns the last NOTES_MAX notes, because warnings come after the notes about omitted fields."""
+    """Truncates the notes to NOTES_MAX.
+
+    The last notes are kept, because the warnings follow the less important notes about omitted fields.
+    """
     excess = len(notes) - NOTES_MAX
     return [f"{excess:,} earlier notes are not shown", *notes[excess:]] if excess > 0 else notes

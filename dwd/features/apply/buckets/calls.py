@@ -1,6 +1,7 @@
-"""Lists the calls that turn one bucket entry into another.
+"""Plans the admin API calls that change a bucket from its current configuration to the wanted one.
 
-Invariant: after any prefix of the calls, no policy or ACL is public that neither entry makes public.
+Invariant: even if the calls stop partway, a policy or ACL is public only if the current or the wanted configuration
+makes it public.
 """
 
 from __future__ import annotations
@@ -133,7 +134,8 @@ class BucketChange:
     def _plan_access_calls(self, *, public_policy: bool, public_acl: bool) -> Iterator[Call]:
         """Yields the calls for ownership, the ACL, the policy and the public access block.
 
-        An interim block lets a public policy or ACL be stored without taking effect.
+        The calls may first set a temporary public access block. That lets a public policy or ACL be stored without
+        taking effect.
         """
         wanted, lifted, added = self.wanted, set(), set()
         for is_public, refuses, disables in (

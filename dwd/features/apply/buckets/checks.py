@@ -46,7 +46,7 @@ def check_access(
 ) -> list[str]:
     """Validates the access settings, and returns warnings.
 
-    A public access block can be set after a public policy or ACL, so an entry may have both, as exports do.
+    An entry may combine a public policy or ACL with a public access block. Exports do if the block was set later.
     """
     warnings = []
     wanted, is_classic = change.wanted, CLASSIC_BUCKETS.of(context.meta.view.topology())

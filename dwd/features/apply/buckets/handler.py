@@ -1,4 +1,7 @@
-"""Reads, compares and plans buckets. Reading uses only this node's copy of the control group, and asks no shard."""
+"""Reads the buckets' configuration, and plans the changes that a cluster file requires.
+
+Reading uses only this node's replica of the control group, and queries no shard.
+"""
 
 from __future__ import annotations
 

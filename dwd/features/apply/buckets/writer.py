@@ -15,7 +15,7 @@ from dwd.objects.core.encryption_options import EncryptionOptions
 
 
 async def write_setting(context: AdminContext, bucket: str, name: str, entry: Bucket) -> None:
-    """Stores one field of the entry. Raises what the S3 operation for it raises."""
+    """Stores the field `name` of a bucket's entry. Raises the same errors as the corresponding S3 operation."""
     objects, deadline = context.objects, context.deadline()
     match name if name in entry.model_fields_set else "":
         case "acl":
