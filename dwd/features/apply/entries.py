@@ -1,4 +1,4 @@
-"""Converts the entries of a section to and from JSON. Invariant: no secret is ever written."""
+"""Converts the entries of a cluster file to and from JSON. Invariant: the output never contains a secret."""
 
 from __future__ import annotations
 

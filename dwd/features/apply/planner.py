@@ -1,6 +1,6 @@
 """Validates a cluster file, and lists the calls that make the cluster match it. Nothing here changes the cluster.
 
-A plan depends only on the file and on the cluster's present state, so a new plan finishes an interrupted one.
+A plan depends only on the file and on the cluster's present state, so an interrupted apply can be rerun.
 """
 
 from __future__ import annotations
@@ -114,9 +114,10 @@ class Planner:
         await self._add_calls(section, calls)
 
     def _keep_omitted(self, label: str, wanted: Any, current: Any) -> Any:
-        """Keeps the current values of omitted fields, unless pruning.
+        """Copies the current values of the fields that the file omits into `wanted`, unless pruning.
 
-        This applies to a model's `removed_by_prune`: fields that others may manage, such as a bucket's policy.
+        Only the fields listed in the model's `removed_by_prune` are copied. Others may manage those fields, such as a
+        bucket's policy.
         """
         keys = () if self._prune else getattr(wanted, "removed_by_prune", ())
         preserved = {

@@ -1,4 +1,4 @@
 """The audit log: `recording` writes it, `retention` archives it, and `siem` exports it.
 
-Requests are recorded from `recording.hook.request_auditor`. Calls of auditors enter at `api`.
+`recording.hook.request_auditor` records requests. `api` serves the calls that query and manage the log.
 """

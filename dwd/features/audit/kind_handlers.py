@@ -1,4 +1,4 @@
-"""SIEM sinks in a configuration file. A changed sink continues from its position in the audit log."""
+"""Lets a configuration file manage SIEM sinks. A changed sink keeps its position in the audit log."""
 
 from __future__ import annotations
 

@@ -4,10 +4,10 @@
     2. that node creates the audit group, with itself as the only voter
     3. that node tells the control group that the audit group exists
 
-Invariant: there is never a second group. Only the bootstrap node creates one, which accepts no members or records
-before step 3. So a node that loses its disk before then can start again, and a removed one can be replaced.
+Invariant: there is never a second group. Only the bootstrap node creates the group, which accepts no members or
+records before step 3. Until then, that node can start over if it loses its disk, or be replaced if it is removed.
 
-A restart undoes step 3 after all replicas were lost. The node then appends its note before it repeats that step.
+If all replicas are lost, restarting the log undoes step 3. The node records the restart before repeating that step.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Queues a node's audit events in batches, oldest first, until the audit log has them.
+"""Queues a node's audit events in batches, oldest first, until they are committed to the audit log.
 
 Invariants:
 * a batch does not change once it is closed, and only the newest is open;
-* an event that does not fit is counted, in a batch at the position where the event would have been.
+* an event that does not fit is counted as lost, and the count takes the event's place in the queue.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ class Backlog:
         return batch
 
     def count_lost_event(self) -> None:
-        """Counts an event that did not fit."""
+        """Counts an event that was lost because the backlog is full."""
         batch = self._ensure_open_batch(for_losses=True)
         batch.lost += 1
         self._subtract_from_totals(batch)

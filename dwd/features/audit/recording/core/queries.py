@@ -67,4 +67,7 @@ class Query:
 class Page:
     records: tuple[Record, ...]
     cursor: int
-    """Where the next page begins, or 0 after the last. A page may be short, even empty, and not be the last."""
+    """The position where the next page begins, or 0 if this is the last page.
+
+    A short or even empty page is not necessarily the last.
+    """

@@ -10,11 +10,14 @@ from dwd.base.limits import ballast_bytes, disk_reserve_bytes
 from dwd.base.units import format_bytes
 
 ANONYMOUS_SHARE = 0.8
-"""The share of the quota open to anonymous requests, so that they cannot lock out authenticated callers."""
+"""The fraction of the quota at which anonymous requests are refused.
+
+This keeps them from filling the log and locking out authenticated callers.
+"""
 
 
 class Limit(IntEnum):
-    """Whose audited requests are refused."""
+    """Which callers have their audited requests refused because the audit log is low on space."""
 
     NONE = 0
     ANONYMOUS = 1
@@ -29,7 +32,7 @@ class Usage:
     free: int
     total: int
     reusable: int = 0
-    """Pages that trimming has freed. They do not affect the limit."""
+    """The size of the database pages that trimming has freed. It has no effect on which requests are refused."""
 
 
 @frozen
