@@ -99,9 +99,10 @@ class Keys:
         await self._records.put(NAME, replace(record.value, former=former), expected=record.revision, secret=secret)
 
     async def record_last_root(self, seen: SigningKey, roots: int) -> None:
-        """Records the last root that former keys may have signed.
+        """Records the last Merkle root that former keys may have signed.
 
-        `roots` is the audit log's number of roots, and must be read after `seen`.
+        `seen` is the current key, and `roots` is the audit log's number of roots. Read the key first, and the number
+        afterward.
         """
         record = await self._find()
         former = tuple(replace(key, last_root=roots) if key.last_root is None else key for key in seen.former)

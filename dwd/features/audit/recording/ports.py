@@ -64,7 +64,10 @@ class AuditReader(Protocol):
         ...
 
     async def root_now(self) -> Root | None:
-        """Covers all records with signed roots, and returns the newest root, or None for an empty log."""
+        """Signs Merkle roots for all records that have none yet.
+
+        Returns the newest root, or None if the log is empty.
+        """
         ...
 
     async def public_key(self) -> bytes:

@@ -41,7 +41,10 @@ LINGER_SECONDS = 0.25
 GLANCE_SECONDS = 0.001
 QUIET_GLANCES = 5
 GATHER_SECONDS_MAX = 0.05
-"""In a burst, a batch stays open until QUIET_GLANCES polls in a row find no new caller, but at most this long."""
+"""The longest time that a batch stays open during a burst of callers.
+
+The batch closes earlier once QUIET_GLANCES polls in a row find no new caller.
+"""
 RECORD_SECONDS = 5.0
 """The timeout of `record`. If a batch is in flight for longer, the log counts as unavailable."""
 UNAVAILABLE_SECONDS = 1.0

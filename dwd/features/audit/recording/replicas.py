@@ -87,10 +87,12 @@ class Replicas:
     async def query_confirmed(
         self, question: StaleQuery[A], gist: Callable[[A], Hashable], *, brief: StaleQuery[A] | None = None
     ) -> A:
-        """Returns a result whose `gist` (comparison key) is equal on two replicas.
+        """Runs a query on the replicas, and returns a result on which two of them agree.
 
-        Call it after `head`, with a query that ends at that head. The second replica gets the `brief` query, whose
-        result has the same key. Raises Unavailable, Corrupt, or NotFound if records were trimmed meanwhile.
+        Results are compared by the key that `gist` extracts. `brief` is a cheaper query for the second replica, whose
+        result has the same key. Call this after `head`, with a query that ends at that head.
+
+        Raises Unavailable, Corrupt, or NotFound if records were trimmed meanwhile.
         """
         deadline, nodes = self._clock.monotonic() + CALL_SECONDS, self._list_holders()
         answers: dict[NodeId, A] = {}

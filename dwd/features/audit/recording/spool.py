@@ -2,9 +2,9 @@
 
     audit/STREAM.NUMBER    u32 CRC-32C of the next three | u8 format = 1 | u32 count | u64 since_ms
                            | u32 CRC-32C of the rest | the events, as in a chunk            numbers are big-endian
-    audit/running          empty; it is there from the daemon's start until it has stopped in order
+    audit/running          an empty marker, created when the daemon starts and removed at a clean shutdown
 
-The head has a checksum of its own, so that a damaged file can still say how many events it had.
+The header has a checksum of its own, so that a damaged file can still say how many events it had.
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
 """Records requests in the audit log. An event is never built from headers, query strings or bodies.
 
-Invariants: until its record is durable, a strict request changes nothing and gets no response except a refusal. Other
-requests are refused only while the log is short of space, and only if they would be recorded.
+Invariants: under strict auditing, a request changes nothing and gets no response except a refusal until its record is
+durable. Other requests are refused only while the log is short of space, and only if they would be recorded.
 
-Refusals cannot flood the log: the first are recorded one by one, and the rest as counts.
-Invariants: every refusal is in exactly one record; a period yields at most SINGLES_MAX + SOURCES_MAX records, and
-one for each API and error code beyond that.
+Refused requests cannot flood the log. In each period, the first refusals get individual records, and the rest are
+summarized as counts. Invariants: every refusal is in exactly one record. A period yields at most SINGLES_MAX +
+SOURCES_MAX records, plus one for each pair of API and error code.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ The amount is small, because records are kept for years.
 """
 
 Source = tuple[str, str, str, str]
-"""The API, the caller, the address and the error code."""
+"""The key by which refusals are counted: the API, the caller, the address and the error code."""
 RECORD_WAIT_SECONDS = 1.0
 """The response to an administrative request waits this long for its record, and is then sent anyway."""
 REFUSALS_SECONDS = 60.0
@@ -67,12 +67,12 @@ KEY_USES_MAX = 16_384
 """The most (key, address) pairs remembered as already recorded. At this limit, all pairs are forgotten."""
 IN_VAIN_MAX = 1_000
 STRANGERS_IN_VAIN_MAX = 20
-"""Limits, per period, the changes that are recorded as begun and then refused.
+"""How many requests per period may be refused after their start was already recorded in the audit log.
 
 IN_VAIN_MAX applies to each caller, and STRANGERS_IN_VAIN_MAX to all anonymous callers together.
 """
 WHILE_FULL_MAX = 20
-"""While the log is full, a caller may make this many queries and changes to bucket rules in a period."""
+"""How many queries and bucket rule changes each caller may still make per period while the audit log is full."""
 _NEEDS = {Effect.WRITE: Audit.WRITES, Effect.DELETE: Audit.WRITES, Effect.READ: Audit.ALL, Effect.LIST: Audit.ALL}
 _WITH_SESSIONS = frozenset({Interface.CONSOLE, Interface.RUNBOOK})
 
@@ -106,7 +106,10 @@ class RequestAuditor:
         self._audit, self._clock, self._refused = audit, clock, refused
         self._while_full = Counter[str]()
         self._known, self._anonymous = RefusalCounts(), RefusalCounts(STRANGERS_BYTES_MAX)
-        """Refusals are counted separately, so that anonymous callers cannot crowd out those of known callers."""
+        """The refusal counts of known and anonymous callers.
+
+        They are separate, so that anonymous callers cannot crowd out the records about known callers.
+        """
         self._refused_after_begin = Counter[str]()
         self._uses: set[tuple[str, str]] = set()
         self._refusals_since = self._uses_since = clock.monotonic()
@@ -128,6 +131,10 @@ class RequestAuditor:
         )
 
     async def begin(self, request: Request) -> None:
+        """Durably records that a request is about to run.
+
+        Raises Unavailable if that fails, and Busy if too many of the caller's recent changes were refused.
+        """
         if self._refused_after_begin[request.who] >= (IN_VAIN_MAX if request.who else STRANGERS_IN_VAIN_MAX):
             request.refused = True
             raise Busy("audit.too_many_refusals", "too many changes were rejected recently", hint="retry in a minute")
@@ -237,14 +244,14 @@ class _SourceCounts:
     singles: int = 0
     counted: int = 0
     common: AuditEvent | None = None
-    """An event with only the fields in NAMES that all counted refusals share."""
+    """The summary event. Each field in NAMES is blanked unless all counted refusals have the same value for it."""
     last_ms: int = 0
 
 
 class RefusalCounts:
     """Counts the refusals of one period.
 
-    Individual records are written only while half of the byte budget remains. That half is for summary counts.
+    Individual records are written until half of the byte budget is used. The other half is for summary counts.
     """
 
     def __init__(self, bytes_max: float = math.inf) -> None:

@@ -1,4 +1,4 @@
-"""Defines the interface of anchors, which attest audit log roots externally, and their stored records."""
+"""Defines the interface and the stored record of an anchor: an external service that attests the log's Merkle roots."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from dwd.meta.records import zero_padded_name
 
 CALL_SECONDS = 20.0
 Position = tuple[tuple[str, str], ...]
-"""A place in a remote's listing of versions. It is empty at the start."""
+"""A pagination marker for listing object versions on a remote S3 server. It is empty for the first page."""
 
 
 class AnchorKind(StrEnum):
@@ -38,7 +38,10 @@ class AnchorRow:
     restarts: int = 0
     """The audit log's restart count. The anchor stores each restart's roots separately."""
     years: int = YEARS_MIN
-    """The lock period of the roots on a remote. Once `relock_at` is None, every stored root has this period."""
+    """The object lock period of the roots on a remote S3 server, in years.
+
+    While `relock_at` is not None, some stored roots may still have an earlier period.
+    """
     relock_at: Position | None = None
 
 
@@ -58,7 +61,7 @@ class Anchor(Protocol):
 
 
 def file_stem(root: Root) -> str:
-    """Returns the name that `dwd.base.formats.audit.verifier.read_anchor` reads."""
+    """Returns a root's file name without its suffix. `dwd.base.formats.audit.verifier.read_anchor` parses it."""
     return f"{zero_padded_name(root.number)}-{root.digest.hex()}"
 
 
