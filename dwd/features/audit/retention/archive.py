@@ -1,9 +1,11 @@
-"""The audit archive: a bucket of segments and time stamps under compliance lock, with state in the control group.
+"""Manages the audit archive: a bucket of log segments and time stamps under a compliance-mode object lock.
 
-It is an ordinary bucket, so it is healed, replicated and backed up like any other. It is created on first use.
+It is an ordinary bucket, so it is healed, replicated and backed up like any other. It is created on first use. The
+archive's state is stored in the control group.
 
-Invariant: only what this cluster wrote is ever listed. Administrators can write into any bucket, so each key ends in a
-tag derived from the audit log's secret, and only a key's oldest version counts. The lock protects that version.
+Invariant: listings return only objects that this cluster wrote, although administrators can write into any bucket. Each
+key ends in an authentication tag derived from the audit log's secret, and only a key's oldest version counts. The lock
+protects that version.
 """
 
 from __future__ import annotations
@@ -44,7 +46,10 @@ _TAG_DIGITS = 16
 
 @frozen
 class Branch:
-    """After a recovery, the records from `first` on are archived in a folder whose name contains `name`."""
+    """A new archive folder, started after a recovery.
+
+    It holds the records from `first` on, and its prefix contains `name`.
+    """
 
     name: str
     first: int
@@ -61,12 +66,12 @@ class ArchiveState:
     hold: str = ""
     """The reason of a legal hold, while there is one."""
     relock_after: str | None = None
-    """Objects after this key may still have locks based on the previous `years` and `hold`.
+    """The key after which updating the object locks resumes, or None if all locks are up to date.
 
-    None means that all locks are up to date.
+    Later objects may still have locks based on the previous `years` and `hold`.
     """
     expired: int = 0
-    """The segments up to this record were deleted after their retention."""
+    """The sequence number of the last record whose segment was deleted because its retention ended."""
     recoveries: int = 0
     """The number of recoveries when the segments were last compared with the log."""
     branches: tuple[Branch, ...] = ()

@@ -51,8 +51,8 @@ class Piece:
 async def export(history: FullLog, query: Query, form: Form = Form.JSONL) -> AsyncGenerator[Piece, None]:
     """Yields the records that the query selects, oldest first.
 
-    JSON Lines filtered only by time omit no record between the first and the last, so that the chain can be verified.
-    They may therefore include a few events from just outside the period.
+    A JSON Lines export that is filtered only by time has no gaps, so that its hash chain can be verified.
+    It may therefore include a few events from just outside the period.
     """
     selection = _describe_filters(query)
     whole = form is Form.JSONL and not selection

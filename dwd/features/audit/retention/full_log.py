@@ -25,7 +25,10 @@ PAGE_RECORDS = 1_000
 SEARCH_SECONDS = 2.0
 """After this long, a query returns a partial result and a cursor."""
 WINDOW_RECORDS = 1 << 16
-"""Listings only go forwards, so a backward search lists the segments of this many records at a time."""
+"""How many records' segments one step of an archive search lists.
+
+Buckets can only be listed forward, so a backward search must list one such window at a time.
+"""
 
 
 class FullLog:

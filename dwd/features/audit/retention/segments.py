@@ -3,8 +3,8 @@
     segments/LAST-FIRST-EARLIEST-LATEST.TAG.jsonl
 
 The key names the last and the first sequence number, and the earliest and the latest time of an event in Unix ms. The
-listing of the bucket is the index: the first key behind a sequence number is that of its segment. After a
-recovery the folder is `segments-NAME`, and each folder counts up to the record at which a later one begins.
+bucket listing is the index: a record is in the first segment whose key sorts after its sequence number. After a
+recovery, new segments go to `segments-NAME`. A folder is valid only up to the record where a later folder begins.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from dwd.runtime.turns import run_in_steps
 
 SEGMENT_RECORDS_MAX = 4_096
 SEGMENT_BYTES_MAX = MIB
-"""A segment ends with the record that brings its events to this size."""
+"""The target size of a segment's events. The record that reaches this size is the segment's last."""
 KEY_OVERLAP_MS = HOUR_MS
 """How long after a key rotation a segment signed with the old key may still be stored."""
 PIECE_BYTES = 128 * KIB

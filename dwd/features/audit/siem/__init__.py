@@ -1,1 +1,1 @@
-"""Sends the audit log to SIEM systems. The log itself is the outbox. Delivery starts in `exporter`."""
+"""Sends the audit log to SIEM systems. `exporter` reads directly from the log, without a separate queue."""

@@ -1,6 +1,7 @@
-"""Anchors roots in a bucket with object lock on another S3 server, one object each.
+"""Anchors Merkle roots by storing each as a locked object on another S3 server.
 
-The key names the root's number and digest. So a rewritten root gets another key, and a listing tells all that is held.
+The object's key contains the root's number and digest. A rewritten root therefore gets a different key, and listing the
+bucket is enough to learn all anchored roots.
 """
 
 from __future__ import annotations

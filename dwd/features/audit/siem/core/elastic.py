@@ -35,6 +35,7 @@ def body(_: Sink, records: Sequence[Record], cluster: str) -> bytes:
 
 
 def receipt(status: int, answer: bytes, count: int) -> Receipt:
+    """Parses the response to a bulk request of `count` events, and returns how many were stored before any failure."""
     if status != 200:
         return Receipt(taken=0, failure=f"the server returned {status}", blames_event=status == 413)
     items = json_object(answer).get("items")

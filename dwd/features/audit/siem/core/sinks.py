@@ -15,7 +15,7 @@ from dwd.base.validation.names import NAME
 NETWORKS_MAX = 16
 PEM_BYTES_MAX = 16_384
 MESSAGE_BYTES_MIN = 2_048
-"""Every syslog receiver must accept this size (RFC 5425, section 4.3.1)."""
+"""The lowest message size limit that a sink may set. Every syslog receiver must accept it (RFC 5425, section 4.3.1)."""
 ELASTIC_INDEX = "logs-dwd.audit-default"
 """The default index. Elastic's built-in template turns a name of this form into a data stream."""
 _ENDPOINT = re.compile(r"([a-z]+)://([a-z0-9_][a-z0-9_.-]{0,252}|\[[0-9a-f:.]{2,45}\])(?::([1-9][0-9]{0,4}))?/?")
@@ -42,7 +42,10 @@ class Cursor:
     failure: str = ""
     failing_since_ms: int = 0
     previous: bytes = field(default=b"", compare=False)
-    """The hash of the record before `next`, if known. It reveals that a recovery has reused that number."""
+    """The hash of the record before `next`, if known.
+
+    If the log's record has another hash, a recovery has reused that sequence number.
+    """
     taken_ms: int = field(default=0, compare=False)
     """The approximate time at which the record before `next` was appended."""
 
