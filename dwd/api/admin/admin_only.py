@@ -1,4 +1,4 @@
-"""Requires the admin role to change the settings, or pause the workers, that monitor operators."""
+"""Restricts the settings and workers that monitor operators. Only an admin may change or pause them."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dwd.net.pki.peers import Peer, PeerKind
 
 
 def require_admin_for(context: AdminContext, peer: Peer, verb: str, names: Iterable[str]) -> None:
-    """Raises PermissionDenied access.role if a non-admin names an admin-only setting or worker.
+    """Checks that only an admin acts on admin-only settings and workers. Raises PermissionDenied access.role.
 
     A forwarded call was already checked by the node that received it.
     """

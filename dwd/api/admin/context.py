@@ -83,7 +83,7 @@ class DeviceReport:
     reserve: int = 0
     errors: int = 0
     full_seconds: float | None = None
-    """How long it has been too full for client writes, or None if it has space."""
+    """How long the device has been too full for client writes, or None if it has space."""
     hung: bool = False
     """Whether the disk is not responding. The figures are then the last known ones."""
     missing: bool = False
@@ -93,9 +93,9 @@ class DeviceReport:
 
 @frozen
 class Exposure:
-    """Counts of degraded and at-risk blocks in the shards that this node leads, allowing for devices that are down.
+    """Counts of degraded and at-risk blocks in the shards that this node leads.
 
-    The counts exclude the `uncounted` shards, which have not been scanned yet.
+    Devices that are down are taken into account. The shards in `uncounted` have not been scanned yet, and are left out.
     """
 
     degraded: int
@@ -160,7 +160,10 @@ class RegionContext:
     address: Callable[[], str] = str
     """Returns the address for other regions to call. It is empty without a listener, or with a wildcard address."""
     knock: Callable[[str], Awaitable[str]] | None = None
-    """Probes an address, like `GrpcLinks.probe_listener`. None if the links between regions use no addresses."""
+    """Checks whether an address reaches this cluster's region listener, and returns the problem or "".
+
+    See `GrpcLinks.probe_listener`. The field is None if the links between regions use no addresses.
+    """
     links: Links
     objects: Context
     paxos: ConfigPaxos
@@ -250,4 +253,7 @@ class AdminContext:
 
 
 OPERATOR = Caller(user="", access_key="", admin=True)
-"""The caller for operators' requests. It may access every bucket, and must name an owner when it creates one."""
+"""The identity under which operators' requests access objects.
+
+It may access every bucket, and must name an owner when it creates a bucket.
+"""

@@ -16,8 +16,9 @@ from dwd.runtime import lazy
 
 
 def require_job(role: Role, kind: str, arguments: Collection[str] = ()) -> None:
-    """Raises PermissionDenied unless the role may manage jobs of `kind`, and any follow-up jobs that the arguments
-    request.
+    """Checks that the role may manage jobs of `kind`. Raises PermissionDenied.
+
+    Some arguments make a job start a follow-up job. The role must then be allowed to manage that kind too.
     """
     roles = job_roles(kind)
     if role not in roles:

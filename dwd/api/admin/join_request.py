@@ -10,7 +10,10 @@ from dwd.meta.core.control.rows import Domain, NodeAddresses
 
 _NAMES = tuple(TextField(name=f"node.{key}", about="", rules=NAME) for key in ("name", "region", "zone"))
 _RACK = TextField(name="node.rack", about="", rules=LABEL)
-"""The node's configuration has the same rules. They are checked again, because a caller may skip `dwd.node.config`."""
+"""The rules for a joining node's names, which are the same as in a node's configuration.
+
+They are checked again during a join, because a caller may skip `dwd.node.config`.
+"""
 
 
 @frozen
@@ -27,7 +30,7 @@ class JoiningNode:
     addresses: NodeAddresses
     domain: Domain
     version_newest: int
-    """The highest version of commands (`dwd.meta.core.versions`) that its daemon knows."""
+    """The highest version of Raft commands (`dwd.meta.core.versions`) that the joining node supports."""
 
     def check(self) -> None:
         """Raises InvalidArgument for names that a valid configuration cannot contain."""

@@ -76,8 +76,8 @@ async def set_named_key(context: AdminContext, name: str, *, enabled: bool) -> N
 async def warn_of_locked_objects(context: AdminContext, name: str) -> str:
     """Records and returns a warning if disabling the key may make locked objects unreadable. Otherwise returns "".
 
-    A request can name any key, so each bucket with object lock counts, whatever its own key is. The audit archive is
-    an exception, because only the cluster writes to it.
+    A request can name any key, so every bucket with object lock may be affected, whatever its default key is. Only the
+    cluster writes to the audit archive, so that bucket is affected only if this is its default key.
     """
     view, system = context.meta.view, await SYSTEM_BUCKETS.in_use(context)
     checked = (

@@ -1,4 +1,4 @@
-"""The declaration of a kind of configuration or state. Its owner adds it to `KINDS` in its `Feature`.
+"""Defines how to declare a kind of configuration or state, such as users. A `Feature` adds its kinds to `KINDS`.
 
 Backups, the rollback guard, `dwctl apply`, the readiness of regions and the manual all read these declarations.
 
@@ -56,7 +56,7 @@ class RollbackCheck:
     """The error message, in which `{}` stands for the names that `find` returns."""
     hint: str = ""
     only_warns: bool = False
-    """The message becomes a line of the rollback's plan, and nothing is refused."""
+    """Whether the rollback is still allowed, with the message shown as a warning in its plan."""
 
 
 @frozen
@@ -78,7 +78,7 @@ class Kind:
     handler: str = ""
     """The import path of the `Handler` subclass for this kind. Without one, it cannot appear in configuration files."""
     after: tuple[str, ...] = ()
-    """The kinds that are applied before it, and pruned after it."""
+    """The kinds that this kind depends on. They are applied before it, and pruned after it."""
 
 
 KINDS: ExtensionPoint[tuple[Kind, ...]] = ExtensionPoint()
@@ -95,7 +95,7 @@ def list_kinds() -> list[Kind]:
 
 
 async def load_kinds() -> list[Kind]:
-    """Does what `list_kinds` does, without blocking the event loop."""
+    """Returns all kinds in dependency order, like `list_kinds`, but does not block the event loop while importing."""
     for extension in KINDS.registered:
         await lazy.load(extension.reference)
     return list_kinds()

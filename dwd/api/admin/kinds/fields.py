@@ -43,7 +43,7 @@ Bytes = Annotated[int, Field(ge=0, lt=2**63, strict=True), _build_unit_validator
 PolicyDocument = Annotated[
     dict[str, JsonValue], BeforeValidator(_decode_json, json_schema_input_type=dict[str, Any] | str)
 ]
-"""A mapping, or its JSON as a text. Layout and the order of keys make no difference."""
+"""A policy, given as a mapping or as JSON text. Whitespace and the order of keys make no difference."""
 
 
 def encode_policy(document: PolicyDocument) -> str:
@@ -78,7 +78,7 @@ def require_version(context: AdminContext, what: str, version: int) -> None:
 
 
 def reserve_name(names: set[str], name: str, limit: int, what: str) -> None:
-    """Adds a planned entry to the names in use. Raises InvalidField if the cluster would refuse one more."""
+    """Adds a name to the set of names in use. Raises InvalidField if that would exceed `limit`."""
     if name not in names and len(names) >= limit:
         raise InvalidField("", f"at most {limit} {what} are allowed", hint="remove some before you add others")
     names.add(name)

@@ -24,7 +24,7 @@ from dwd.runtime import lazy
 
 E = TypeVar("E")
 Names = Annotated[tuple[str, ...], AfterValidator(lambda names: tuple(sorted(set(names))))]
-"""A list in which order and repetition mean nothing."""
+"""A list of names, which is sorted and deduplicated on validation."""
 Secret = SecretStr | None
 """A secret field, which must be at the top level of its entry. In a file, None keeps the stored secret."""
 
@@ -63,7 +63,7 @@ class Reference:
     exists: bool = False
     """Whether the referenced entry is known to exist in the cluster.
 
-    The flag is needed because sections omit the entries that the cluster made for itself.
+    The flag is needed because `Handler.read` omits the entries that the cluster created for its own use.
     """
 
 
@@ -75,9 +75,9 @@ class Handler(ABC, Generic[E]):
     """
 
     model: Any
-    """The type E, for pydantic's TypeAdapter: a subclass of `Entry`, or a text for settings."""
+    """The type of an entry, for pydantic's TypeAdapter. It is a subclass of `Entry`, or a string type for settings."""
     read_method: str
-    """The admin API method whose permission is needed to read the entries, without their secrets."""
+    """The admin API method that a caller must be allowed to call to read the entries. This does not cover secrets."""
 
     def __init__(self, context: AdminContext) -> None:
         self.context, self.view = context, context.meta.view
@@ -86,14 +86,17 @@ class Handler(ABC, Generic[E]):
         self.planned_settings: dict[str, str] = {}
         """The edits of settings that this request has planned so far. Its handlers share them."""
         self.planned_system_buckets: set[str] = set()
-        """The buckets that planned calls create for the cluster itself. The handlers share them too."""
+        """The system buckets that the planned calls will create. All handlers of a request share this set."""
         self.planned: Mapping[str, Mapping[str, Any]] = {}
         """The entries that this request creates or changes so far, by section and name."""
         self.role: Role | None = None
 
     @abstractmethod
     async def read(self) -> dict[str, E]:
-        """Returns all entries by name, with their secrets, and without those that the cluster made for itself."""
+        """Returns all entries by name, including their secrets.
+
+        Entries that the cluster created for its own use are omitted.
+        """
 
     @abstractmethod
     async def plan_put(self, name: str, wanted: E, current: E | None, /) -> list[Call]:
@@ -107,7 +110,10 @@ class Handler(ABC, Generic[E]):
         """Returns the calls that remove an entry, or none if it is never pruned. Raises DwError."""
 
     def normalize(self, name: str, wanted: E, current: E | None, /) -> E:
-        """Returns the entry as `read` would return it once applied, so that `==` compares them. Raises DwError."""
+        """Normalizes an entry from a file, so that it can be compared with `current`. Raises DwError.
+
+        The result is what `read` would return after the entry was applied.
+        """
         if isinstance(wanted, Entry) and isinstance(current, Entry):
             stored_secrets = {
                 key: old for key, old in current if isinstance(old, SecretStr) and getattr(wanted, key) is None

@@ -149,7 +149,8 @@ def refer_to_policies(names: Names) -> list[Reference]:
 def plan_links(holder: Entity, name: str, kind: Entity, wanted: Names, current: Names) -> list[Call]:
     """Returns the calls that give an entity exactly these policies, groups or roles. Raises InvalidField.
 
-    Additions come first where the limit allows, so a grant or denial common to both sets never lapses.
+    Additions come before removals, unless that would exceed the limit. A grant or denial that is in both the old and
+    the new set then stays in effect throughout.
     """
     limit, section = REFERENCES_MAX[kind], _SECTIONS[kind]
     if len(wanted) > limit:
