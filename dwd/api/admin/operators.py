@@ -66,7 +66,8 @@ async def add_operator(
 ) -> Issued:
     """Adds an operator and signs their certificate request. An expired operator is replaced.
 
-    Raises InvalidArgument, AlreadyExists, Busy or Conflict. An active key with a different scope is also a Conflict.
+    Raises InvalidArgument, AlreadyExists, Busy or Conflict. Adding an active operator again with the same key, but for
+    different buckets, is also a Conflict.
     """
     signed = _sign_certificate(context, name, request, context.operator_life)
     known = await context.meta.read(ListOperators(), deadline=context.deadline())

@@ -24,7 +24,7 @@ NODE_STATUS: ExtensionPoint[Callable[[AdminContext, Any], None]] = ExtensionPoin
 CLUSTER_STATUS: ExtensionPoint[Callable[[AdminContext, Any], Awaitable[None]]] = ExtensionPoint()
 """Hooks that add to the ClusterStatusReply, which holds the answers of the nodes."""
 EXPLAINERS: ExtensionPoint[Mapping[str, Explainer]] = ExtensionPoint()
-"""Maps each kind of subject of `dwctl why` to its explainer, which returns None for an unknown name."""
+"""The functions that answer `dwctl why`, by kind of subject. Each returns None for a name that it does not know."""
 CLUSTER_REASONS: ExtensionPoint[Callable[[AdminContext], Iterable[Reason]]] = ExtensionPoint()
 """Hooks that add reasons to `dwctl why cluster`."""
 SETTINGS_CHECKS: ExtensionPoint[Callable[[AdminContext, Proposal], None]] = ExtensionPoint()

@@ -63,10 +63,11 @@ def default_profile(context: AdminContext) -> str:
 async def explain(
     context: AdminContext, what: str, asked: Policy, imagined: Domains | None, *, is_bucket: bool = False
 ) -> Explanation:
-    """Explains which redundancy profile is chosen for `what`, the name of a profile or else of a bucket.
+    """Explains the choice of a redundancy profile. Raises NotFound or InvalidArgument.
 
-    If `what` is empty, the policy `asked` decides. `asked` also overrides a bucket's tier and criticality. `imagined`
-    replaces the cluster's failure domains. Raises NotFound or InvalidArgument.
+    `what` is read as the name of a profile, or failing that of a bucket. If it is empty, the choice follows the policy
+    in `asked`. That policy also overrides a bucket's tier and criticality. `imagined` gives hypothetical failure
+    domains to use instead of the cluster's.
     """
     bucket, policy = "", asked
     if is_bucket or (what and not _is_profile(what)):

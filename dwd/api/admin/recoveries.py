@@ -1,7 +1,7 @@
 """Records each quorum recovery in the control group: who ordered it, when, and with which plan.
 
-recovery.EPOCH = JSON     a setting of control; EPOCH in 16 hex digits. The whole plan lies in the recovery.json of
-                          every survivor.
+The record is a JSON value in the setting recovery.EPOCH, where EPOCH has 16 hex digits. Every surviving node keeps the
+full plan in its recovery.json.
 """
 
 from __future__ import annotations

@@ -36,7 +36,7 @@ class RegionSpec:
 async def resolve_own_endpoints(context: AdminContext, given: tuple[str, ...], *, untried: bool) -> tuple[str, ...]:
     """Validates and returns this region's endpoints. Raises InvalidArgument or SafetyRefused.
 
-    Outside a federation, it also probes each endpoint unless `untried` is set.
+    If the cluster is not in a federation yet, it also probes each endpoint unless `untried` is set.
     """
     if not given and not context.regions.address():
         raise InvalidArgument(

@@ -33,7 +33,10 @@ _OWN_COMMANDS: dict[AnySetting, str] = {
     VERSION_MAX: "dwctl settings set",
     **dict.fromkeys(ENABLED.values(), "dwctl compliance enable"),
 }
-"""Settings that are excluded from files, so pruning cannot activate a new version or disable a compliance framework."""
+"""The settings that a file cannot contain, each with the command that changes it.
+
+They are excluded so that pruning cannot activate a new version or disable a compliance framework.
+"""
 
 
 def _format_scalar(value: object) -> object:

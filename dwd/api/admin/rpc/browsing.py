@@ -43,9 +43,12 @@ LINK_SECONDS_MAX = 7 * DAY_SECONDS
 """The longest lifetime that Signature Version 4 allows."""
 KEY_CHARACTERS_SHOWN = 200
 REVOKED_MAX = 900
-"""All revocations, including concurrent ones, must fit in the one page of records that gateways read."""
+"""The most links that can be in the revoked state at once.
+
+Gateways read only one page of records. All revocations must fit in it, including those added concurrently.
+"""
 REVOKED_MS = (LINK_SECONDS_MAX + 3_600) * 1_000
-"""A revocation outlasts every link, even with clock skew."""
+"""How long a revocation is kept. This exceeds the lifetime of any link, even with clock skew."""
 REVOCATIONS_VERSION = 19
 
 
