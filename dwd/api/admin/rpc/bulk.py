@@ -30,7 +30,10 @@ V = TypeVar("V")
 AT_ONCE = 64
 """How many objects of one call are processed concurrently. They share commits and blocks."""
 OWN_UPLOAD = "dwd-cp"
-"""User metadata that distinguishes this service's uploads from those of S3 clients, which it must not touch."""
+"""The user metadata key that marks the multipart uploads of this service.
+
+Uploads without it belong to S3 clients, and the service must not touch them.
+"""
 
 
 class BulkServicer(Servicer, bulk_pb2_grpc.BulkServicer):
@@ -124,7 +127,10 @@ def _require_batch(sizes: Sequence[int]) -> None:
 
 
 async def _run_batch(objects: Sequence[V], act: Callable[[V], Awaitable[pb.BulkResult]]) -> pb.BulkReply:
-    """Runs `act` on each object. Errors that affect the whole bucket are raised; others become that object's result."""
+    """Runs `act` on each object of a batch.
+
+    An error that affects the whole bucket is raised. Any other error is returned as the result for its object.
+    """
 
     async def run_for_object(entry: V) -> pb.BulkResult:
         try:

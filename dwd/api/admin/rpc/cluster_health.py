@@ -11,7 +11,10 @@ from dwd.pb.admin.v1 import admin_pb2 as pb
 
 
 def assess_health(reply: pb.ClusterStatusReply) -> None:
-    """Fills in the health, its reasons, and `fully_redundant`, which stays unset if unknown."""
+    """Fills in the reply's overall health and the reasons for it.
+
+    It also sets `fully_redundant`, if the number of degraded blocks is known.
+    """
     leaderless_groups = [group.group for group in reply.groups if not group.leader]
     leaderless = [
         f"group {group} ({group_kind(group)}) has no leader" for group in leaderless_groups if group != AUDIT_GROUP

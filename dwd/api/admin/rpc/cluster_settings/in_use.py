@@ -81,7 +81,10 @@ async def check_on_nodes(
 
 
 async def check_all_on_nodes(context: AdminContext) -> list[pb.SettingOnNode]:
-    """Runs `check_on_nodes` for the settings that operators set. It uses the local replica and needs no quorum."""
+    """Checks that every node uses the values that operators have set, except for settings of single buckets.
+
+    The expected values come from the local replica, so no quorum is needed.
+    """
     stored, query = context.meta.view.topology(), GetSettingsHistory(version_only=True)
     history = await context.meta.read_nearby(CONTROL_GROUP, query, deadline=context.deadline(CATCH_UP_SECONDS))
     named = {row.name: split_key(row.name) for row in stored.settings}

@@ -56,7 +56,10 @@ class ClusterSettingsServicer(Servicer, settings_pb2_grpc.ClusterSettingsService
         peer = peer_of(context)
 
         def plan_and_authorize(snapshot: Snapshot) -> Plan:
-            """Checks permissions after planning, because only the plan shows which settings a rollback changes."""
+            """Plans the change, and then checks the caller's permissions.
+
+            The plan comes first, because only the plan shows which settings a rollback changes.
+            """
             plan = self._plan_request(request, snapshot)
             require_admin_for(self._context, peer, "change", plan.proposal.edits)
             return plan
