@@ -39,7 +39,7 @@ _STATES = {Delivery.ACKNOWLEDGED: "arrived", Delivery.UNDER_WAY: Cause.UNDER_WAY
 
 
 class LinkState(StrEnum):
-    """The state of replication to one region. If several apply, the last one listed is reported."""
+    """The state of replication to one region. If several states apply, the one declared last here is reported."""
 
     CURRENT = "current"
     SENDING = "sending"

@@ -229,7 +229,11 @@ _DEVICE_SUMMED = ("out_fragments", "out_bytes", "in_fragments", "in_bytes", "pac
 
 
 def _unknown(shards: Iterable[GroupId], nodes: Iterable[pb.HealNode]) -> list[GroupId]:
-    """Returns the shards that no node reported. An older release reports only how many shards it leads."""
+    """Returns the shards that no node has reported on.
+
+    Nodes on an older release report only how many shards they lead. If those counts cover all unreported shards, the
+    result is empty.
+    """
     nodes = list(nodes)
     led = {group for node in nodes for group in node.shards}
     unknown = [group for group in shards if group not in led]

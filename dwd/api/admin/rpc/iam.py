@@ -272,7 +272,10 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
 
 
 def encode_role_limits(claims: Sequence[str], seconds: int) -> dict[str, str]:
-    """Validates a role's claim conditions and session limit, and returns the non-empty ones as attributes."""
+    """Validates a role's claim conditions and maximum session length, and returns them as IAM attributes.
+
+    An empty list of claims or a length of 0 is omitted.
+    """
     if seconds and not SECONDS_MIN <= seconds <= SECONDS_LIMIT:
         message = f"a session lasts from {format_duration(SECONDS_MIN)} to {format_duration(SECONDS_LIMIT)}"
         raise InvalidArgument("iam.bad_role", message, hint="choose a maximum in that range")

@@ -1,6 +1,7 @@
 """Calls this node's admin API in process, for the console, the REST API, runbooks and self-tests.
 
-Invariant: as over gRPC, authorization comes before field validation, and a denial's audit record describes the request.
+Invariants, which also hold over gRPC: a call is authorized before its fields are validated. The audit record of a
+denied call describes what was requested.
 """
 
 from __future__ import annotations
@@ -26,7 +27,11 @@ from dwd.net.rpc.guard import bind_caller
 
 
 class AdminCall:
-    """One call of a method such as "Jobs/SetJob". `message` builds its first message, or raises InvalidArgument."""
+    """One call of an admin API method, such as "Jobs/SetJob".
+
+    `message` is a function that builds the request message, or the first message of a stream. It may raise
+    InvalidArgument.
+    """
 
     def __init__(self, origin: Request, peer: Peer, role: Role, method: str, message: Callable[[], Message]) -> None:
         self.peer, self.role, self.message = peer, role, message
@@ -41,7 +46,10 @@ class AdminInvoker:
     servicers: Servicers
     middleware: Middleware
     ensure_fresh: Callable[[], Awaitable[None]] | None = None
-    """Raises Unavailable while the replica of the control group is stale. None skips that check."""
+    """Checks that the local replica of the control group is up to date, and raises Unavailable if not.
+
+    If the field is None, the check is skipped.
+    """
 
     async def authorize(self, request: Request, role: Role, message: Callable[[], Message]) -> None:
         """Checks that the role may call the method, and that the control group's local replica is fresh.
@@ -65,9 +73,9 @@ class AdminInvoker:
             return await calls.run_unary(self.middleware, call.request, call.message(), behaviour)
 
     async def poll(self, call: AdminCall) -> Any:
-        """Calls a method that reads the cluster's state, with authorization but without the middleware's checks.
+        """Calls a read-only method. The call is authorized, but skips the middleware's other checks.
 
-        The call is recorded only if it is refused.
+        It is recorded only if it is refused.
         """
         behaviour, message = await self._authorize_and_bind(call), call.message()
         calls.populate_request(call.request, message)

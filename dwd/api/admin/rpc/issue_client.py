@@ -29,7 +29,7 @@ class OperatorGrant:
 
 
 class _FixedDirectory:
-    """A directory that returns the same address for every node."""
+    """A node address resolver that returns the same address for every node."""
 
     def __init__(self, address: str) -> None:
         self._address = address

@@ -31,7 +31,10 @@ _ACTIONS: Mapping[int, JobWish] = {
 }
 LIST_DEFAULT = 100
 OPERATORS = frozenset({PeerKind.OPERATOR.value, PeerKind.BEARER.value})
-"""The caller name prefixes that denote people. StartJob reports who started an existing job only if a person did."""
+"""The prefixes of caller names that identify a person.
+
+If a job already exists, StartJob names its creator only if that was a person.
+"""
 
 
 class JobsServicer(Servicer, jobs_pb2_grpc.JobsServicer):

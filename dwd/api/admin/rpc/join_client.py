@@ -36,7 +36,7 @@ class JoinResult:
 
 
 class _EmptyDirectory:
-    """An empty directory. A joining node dials addresses, not node ids."""
+    """A node address resolver that knows no nodes. A joining node connects by address, not by node ID."""
 
     def address(self, node_id: NodeId) -> str:
         raise NotFound("node.unknown", f"this node has no address for node {hex_id(node_id)}")
