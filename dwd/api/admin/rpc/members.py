@@ -101,7 +101,7 @@ def _encode_voters(request: pb.ChangeMembersRequest) -> str:
 
 
 def _convert_to_pin(group: GroupId, members: Desired) -> Pin:
-    """Converts the automatically chosen membership to a pin."""
+    """Converts the automatically chosen membership to a `Pin`, an explicit list of members and their roles."""
     roles = {
         node: role for node in (*members.voting_nodes, *members.learners) if (role := members.role_of(node)) is not None
     }

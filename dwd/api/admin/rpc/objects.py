@@ -82,7 +82,7 @@ async def get(context: AdminContext, request: pb.GetObjectRequest) -> AsyncItera
 
 
 async def stream_object(reader: ObjectReader) -> AsyncIterator[pb.GetObjectReply]:
-    """Yields the head, then the bytes in chunks of at most CHUNK_BYTES."""
+    """Yields the object's metadata, and then its data in chunks of at most CHUNK_BYTES."""
     yield pb.GetObjectReply(head=object_message(reader.info))
     async with aclosing(split_into_chunks(reader.chunks())) as chunks:
         async for chunk in chunks:
@@ -118,7 +118,7 @@ async def list_objects(context: AdminContext, request: pb.ListObjectsRequest) ->
 async def list_packed_objects(
     meta: MetaClient, request: pb.ListNeighboursRequest, *, deadline: float
 ) -> pb.ListNeighboursReply:
-    """Lists the small objects packed into the named block, or into an object's block.
+    """Lists the small objects that share a block. The request names either the block or one object in it.
 
     Raises NotFound or InvalidArgument.
     """

@@ -23,7 +23,7 @@ from dwd.pb.admin.v1 import placement_pb2_grpc
 
 BLOCKS_PER_PAGE = 32
 OFFSET_MAX = 2**62
-"""Keeps offsets within SQLite's 64-bit integers."""
+"""The largest offset that a request may give. It keeps offsets within SQLite's 64-bit integers."""
 
 
 class PlacementServicer(Servicer, placement_pb2_grpc.PlacementServicer):

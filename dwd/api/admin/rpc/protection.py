@@ -21,7 +21,7 @@ BUCKETS_NAMED_MAX = 20
 
 
 def report_local_protection(context: AdminContext) -> pb.StoredProtection:
-    """Reports on the shards that this node leads, from memory."""
+    """Reports how many failures the blocks can tolerate in the shards that this node leads. It uses cached counts."""
     protection, layout = context.healing.walker.summarize_protection(), _find_layout(context)
     report = pb.StoredProtection(
         single_copy_blocks=protection.single_copy_blocks,
@@ -55,7 +55,10 @@ def sum_protection(reports: Sequence[pb.StoredProtection]) -> pb.StoredProtectio
 
 
 def add_protection(reply: pb.ClusterStatusReply, answers: Collection[pb.NodeStatusReply]) -> None:
-    """Adds the failure tolerance of stored blocks, unless a shard is uncounted or a node runs release 1.2."""
+    """Adds the failure tolerance of stored blocks to the cluster status.
+
+    Nothing is added while a shard's blocks have not been counted, or while a node runs release 1.2.
+    """
     redundancy = reply.redundancy
     if not redundancy.HasField("blocks_degraded") or not all(
         answer.redundancy.HasField("stored") for answer in answers

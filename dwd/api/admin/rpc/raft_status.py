@@ -22,7 +22,7 @@ from dwd.raft.core.types import Member, MemberRole, Role
 from dwd.raft.status import GroupStatus, MemberStatus, SnapshotProgress
 
 CONTACT_SECONDS_MAX = 1e9
-"""Represents "never", because JSON cannot encode infinity."""
+"""The time since the last contact that is reported for "never", because JSON cannot encode infinity."""
 DOING_MAX = 4
 """The most pending membership changes that a status lists."""
 
@@ -48,9 +48,9 @@ async def fetch_raft_status(context: AdminContext, groups: Collection[GroupId], 
 async def count_missing_groups(
     context: AdminContext, groups: frozenset[GroupId], nodes: Iterable[NodeId]
 ) -> tuple[int, bool]:
-    """Counts the groups that these nodes do not report, without waking any group.
+    """Counts the `groups` for which none of `nodes` reports a replica. It does not wake hibernating groups.
 
-    Also returns whether an unresponsive node might hold one of them.
+    Also returns whether a node that did not respond might have a replica of a missing group.
     """
     targets = set(nodes)
     answers = await _ask(context, groups, targets) if groups else {}
@@ -184,7 +184,10 @@ def _set_member_state(member: pb.RaftMember, *, led: bool) -> None:
 
 
 def replica_message(node: NodeId, status: GroupStatus, missing: frozenset[NodeId]) -> pb.RaftReplica:
-    """Describes a local replica. `missing` lists member nodes that lack their replica, which only a leader knows."""
+    """Describes a local replica.
+
+    `missing` lists the member nodes that should have a replica of the group but do not. Only the leader knows them.
+    """
     role = status.role.name.lower()
     replica = pb.RaftReplica(
         group=status.group,

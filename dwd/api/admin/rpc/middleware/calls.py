@@ -40,7 +40,10 @@ def build_request(caller: Request, method: str) -> Request:
 
 
 def populate_request(request: Request, message: Message) -> None:
-    """Fills in the request from the message. For a stream, pass the first message."""
+    """Copies the bucket, key and other details of a gRPC message into `request`.
+
+    For a stream, pass the first message.
+    """
     request.message = message
     header: Any = getattr(message, "head", None)
     if not isinstance(header, Message):
@@ -78,7 +81,7 @@ async def run_client_stream(
     messages: AsyncIterator[Message],
     behaviour: Callable[[Any], Awaitable[Any]],
 ) -> Any:
-    """Does what `run_unary` does, for a method that takes a stream."""
+    """Runs a client-streaming method inside the middleware chain. Raises the same errors as `run_unary`."""
     first = await anext(messages, None)
 
     async def replay() -> AsyncIterator[Message]:
@@ -97,7 +100,10 @@ async def run_client_stream(
 async def run_server_stream(
     middleware: Middleware, request: Request, message: Message, behaviour: Callable[[Any], AsyncGenerator[Any, None]]
 ) -> AsyncGenerator[Any, None]:
-    """Works like `run_unary` for a method that streams its replies. The request is reported before the first reply."""
+    """Runs a server-streaming method inside the middleware chain. Raises the same errors as `run_unary`.
+
+    The middleware finishes and reports the request before the first reply is yielded.
+    """
     populate_request(request, message)
     async with aclosing(behaviour(message)) as answers:
         async with middleware.wrap_request(request):

@@ -33,7 +33,10 @@ AUDITED_ARGUMENTS = frozenset(
     repo return serve shard speed successor there tier to to_bucket versions zone
     """.split()  # noqa: SIM905 - a list would take a line for each
 )
-"""The job arguments that may be logged. Callers choose argument names, so an unknown name may itself be a secret."""
+"""The job arguments that may be logged.
+
+Other arguments are not even logged by name. Callers choose the names, so an unknown name may itself be a secret.
+"""
 FREE_TEXT = frozenset({"comment", "note", "reason"})
 ITEMS_MAX = 100
 TEXT_CHARACTERS_MAX = 1_024

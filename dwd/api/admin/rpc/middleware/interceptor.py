@@ -81,8 +81,8 @@ class GrpcInterceptor:
     ) -> DwError:
         """Reports a rejected call to the middleware, and returns the error to send to the caller.
 
-        An error from the checks before authentication replaces `error`. Of a node's errors, only PermissionDenied is
-        reported.
+        The middleware's pre-authentication checks still run. If they fail, their error replaces `error`. A call from
+        another node skips them, and is reported only if `error` is PermissionDenied.
         """
         is_node = peer is not None and peer.kind is PeerKind.NODE
         if is_node and not isinstance(error, PermissionDenied):
