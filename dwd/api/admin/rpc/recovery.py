@@ -1,8 +1,11 @@
-"""Plans, applies and records recovery from permanent quorum loss. The node that the operator calls coordinates it.
+"""Plans, applies and records recovery from permanent quorum loss.
 
-No leader is needed: nodes are contacted directly, and each verifies certificates on its own. All survivors persist the
-recovery order before any executes it (`dwd.raft.quorum_loss.execution`). An interrupted `apply` can therefore be
-retried, and resumes the order with the same plan hash.
+The node that the operator calls is the coordinator. No leader is needed: nodes are contacted directly, and each
+verifies certificates on its own.
+
+An approved plan is called a recovery order. All survivors persist the order before any executes it
+(`dwd.raft.quorum_loss.execution`). An interrupted `apply` can therefore be retried, and resumes the order with the same
+plan hash.
 """
 
 from __future__ import annotations
@@ -43,7 +46,7 @@ from dwd.raft.quorum_loss.plan import (
 from dwd.runtime.concurrency import map_concurrent
 
 COMMIT_SECONDS = 300.0
-"""The commit timeout is long because a survivor may have many log entries to apply."""
+"""The timeout for one node to execute a recovery. It is long because the node may have many log entries to apply."""
 RECORD_SECONDS = 60.0
 RECORD_PAUSE_SECONDS = 0.5
 ROUNDS_MAX = 3
@@ -142,7 +145,7 @@ def list_recoveries(context: AdminContext) -> pb.ListRecoveriesReply:
 
 
 async def _discover_nodes(context: AdminContext, places: Sequence[str]) -> frozenset[NodeId]:
-    """Returns the running nodes that discovery finds, so none is wrongly declared lost. Raises InvalidArgument."""
+    """Searches for running nodes, so that none is wrongly declared lost. Raises InvalidArgument."""
     bad = next((place for place in places if not is_address(place)), None)
     if bad is not None or len(places) > PLACES_MAX:
         what = (

@@ -1,8 +1,9 @@
 """Counts how many of a bucket's blocks currently have the redundancy that its profile promises.
 
-While all devices are up, the shards' row counts (`dwd.meta.core.shard.holdings`) are exact and current.
-While a device is down, each shard leader scans all its rows anyway (`dwd.blocks.healing.walker`), and the counts are as
-old as that scan. Counts that no node can provide are reported as unknown.
+While all devices are up, it uses the shards' stored counters (`dwd.meta.core.shard.holdings`), which are exact and
+current. While a device is down, it uses the repair scan that each shard leader runs anyway
+(`dwd.blocks.healing.walker`). The counts are then as old as that scan. Counts that no node can provide are reported as
+unknown.
 """
 
 from __future__ import annotations
@@ -54,9 +55,9 @@ class BucketRedundancy:
 async def count_bucket_redundancy(
     context: AdminContext, bucket: str, shards: Iterable[Survival], *, silent: Iterable[str]
 ) -> BucketRedundancy:
-    """Combines the leaders' reports in `shards`. `silent` names the unresponsive nodes.
+    """Sums a bucket's redundancy over the shard leaders' reports in `shards`. Raises NotFound or Unavailable.
 
-    Raises NotFound or Unavailable.
+    `silent` names the nodes that did not respond.
     """
     row = next((row for row in context.meta.view.buckets() if row.name == bucket), None)
     if row is None:

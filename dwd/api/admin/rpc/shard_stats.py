@@ -17,7 +17,7 @@ from dwd.pb.admin.v1 import admin_pb2 as pb
 FIGURES_SECONDS = 1.0
 """The time allowed to count one shard; a slower shard is omitted. It is shorter than the caller's timeout."""
 SILENT_SECONDS = 3.0
-"""A leader that has been silent this long may no longer be the leader."""
+"""How long a leader may be silent before its shard is treated as leaderless."""
 
 
 async def add_local_stats(context: AdminContext, reply: pb.NodeStatusReply) -> None:

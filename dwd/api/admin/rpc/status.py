@@ -36,7 +36,7 @@ PAGE_BYTES = resource.getpagesize()
 
 
 class StatusServicer(Servicer):
-    """The status methods of the Admin service, which are called even on an idle cluster."""
+    """Serves the status methods of the Admin service. These methods are called even on an idle cluster."""
 
     async def ClusterStatus(self, request: pb.ClusterStatusRequest, context: Context) -> pb.ClusterStatusReply:
         return await cluster_status(self._context)
@@ -147,7 +147,7 @@ def add_answers(
     *,
     buckets: int | None,
 ) -> None:
-    """Fills in nodes, devices, groups, figures and health from what the nodes answered."""
+    """Merges the nodes' status replies into the cluster status: nodes, devices, groups, statistics and health."""
     _add_nodes(reply, topology, replies)
     _add_maintenance_and_failover(reply, topology)
     _add_devices(reply, topology, replies)
