@@ -1,8 +1,9 @@
 """Restricts operators to a set of buckets, called their scope.
 
-Invariants: a scope belongs to an operator's name and key, and is stored before the operator is added. So the operator
-is never unrestricted. A known key's scope is never rewritten, so a failed attempt to add an operator changes no scope.
-A scope survives revocation, because `dwd operator-issue` may reinstate the operator.
+Invariants: a scope belongs to an operator's name and public key. It is stored before the operator is added, so there is
+no moment at which a restricted operator has full access. The scope of an existing key is never rewritten, so a failed
+attempt to add an operator changes no scope. A scope survives revocation, because `dwd operator-issue` may reinstate the
+operator.
 """
 
 from __future__ import annotations
@@ -111,7 +112,7 @@ def require_unchanged(view: ControlView, operator: OperatorRow, buckets: Sequenc
 async def store_scope(context: AdminContext, name: str, key: bytes, role: Role, buckets: Sequence[str]) -> None:
     """Stores the scope for a new operator key. Without buckets, it removes any scope left by a failed attempt.
 
-    Raises InvalidArgument, and Conflict while some node runs a daemon that knows no scopes.
+    Raises InvalidArgument, and Conflict while some node runs a release that does not enforce scopes.
     """
     if not buckets:
         await remove_scope(context, name, key)

@@ -122,7 +122,7 @@ async def check_unused(context: AdminContext, remote: str) -> tuple[str, ...]:
 
 
 async def forget_tiers(context: AdminContext, remote_tiers: tuple[str, ...]) -> None:
-    """Forgets the tiers of a remote that was removed."""
+    """Deletes the settings that define these remote tiers, after their remote was removed."""
     for scheme in remote_tiers:
         await _store_setting(context, scheme, "")
 

@@ -66,7 +66,10 @@ class ValidationServicer(validation_pb2_grpc.ValidationServicer):
         return pb.ListFieldsReply(fields=[_describe_field(field) for field in fields])
 
     async def TestField(self, request: pb.TestFieldRequest, context: Context) -> pb.Verdict:
-        """Tests a value against a field's rules. Invalid UTF-8 is decoded as in the APIs that accept bytes."""
+        """Tests a value against a field's rules.
+
+        Invalid UTF-8 is kept as surrogate escapes, as it is in the APIs that accept bytes.
+        """
         try:
             get_declared_field(request.name).check(request.value.decode("utf-8", "surrogateescape"))
         except InvalidArgument as error:
@@ -125,7 +128,7 @@ async def try_rules(
 ) -> None:
     """Checks an object against the bucket's rules without storing it. Raises the errors that an upload would.
 
-    `head` is its first bytes, or all of it if it fits in DOCUMENT_BYTES_MAX.
+    `head` is the start of the object's data, or the whole object if it fits in DOCUMENT_BYTES_MAX.
     """
     validator = await run_in_steps(build_validator(await read_content_rules(context, bucket)))
     validator.check_key_and_headers(key, headers)

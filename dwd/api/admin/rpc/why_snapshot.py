@@ -36,7 +36,10 @@ def add_pending_changes(
     live: Sequence[JobRow],
     now_ms: int,
 ) -> ClusterSnapshot:
-    """Returns the snapshot with each node's unapplied settings and its pending removal by autopilot."""
+    """Returns a copy of the snapshot with pending changes added to each node.
+
+    These are the settings that the node has not applied, and what autopilot waits for before it removes the node.
+    """
     behind = {entry.node: entry for entry in settings if entry.behind}
     dead = dead_nodes(topology, live, now_ms) if AUTOPILOT.of(topology) else []
     waits = {

@@ -1,7 +1,7 @@
-"""Validates a change of settings against one version, and commits it only if that version is still the latest.
+"""Validates and commits changes to the cluster settings.
 
-Invariants: a change is committed only on top of the version that it was validated against. So two operators cannot
-together create a contradiction that would have been rejected from either alone.
+Invariant: a change is committed only if the settings version that it was validated against is still the latest. Two
+concurrent changes that are each valid therefore cannot combine into contradictory settings.
 """
 
 from __future__ import annotations
@@ -208,9 +208,10 @@ async def _commit(context: AdminContext, plan: Plan, *, by: str, reason: str) ->
 
 
 def _touch_released_tiers(proposal: Proposal) -> Iterable[SetSetting]:
-    """Returns commands that rewrite the row of each remote tier that a storage class stops using.
+    """Returns commands that update the modification time of each remote tier that a storage class stops using.
 
-    The row's new change time starts the grace period during which the tier's remote cannot be removed.
+    The commands rewrite the tier's setting with the same value. This starts the grace period during which the tier's
+    remote cannot be removed.
     """
     left = filter(is_remote_tier, map(proposal.before.setting, proposal.edits))
     return [SetSetting(name=scheme, value=proposal.before.setting(scheme)) for scheme in left]

@@ -25,7 +25,7 @@ from dwd.meta.settings import VERSION_MAX
 from dwd.regions.replication.schedule import BANDWIDTH
 
 Check = Callable[[AdminContext, Values], None]
-"""Receives the proposed values in the scope being changed, and raises a DwError to refuse them."""
+"""A function that validates the proposed values for the scope being changed. It raises a DwError to refuse them."""
 
 
 def _require_usable_profile(setting: AnySetting, context: AdminContext, values: Values) -> None:
@@ -84,7 +84,10 @@ def _require_no_downgrade(context: AdminContext, values: Values) -> None:
 
 
 CHECKED_WHEN_UNSET = frozenset({GOAL.name})
-"""Settings that are also checked when unset, because the inherited value was never checked for that bucket."""
+"""The settings that are also validated when they are unset.
+
+A bucket then inherits the cluster's value, which has never been validated for that bucket.
+"""
 CHECKS: Mapping[AnySetting, Check] = {
     **{setting: partial(_require_usable_profile, setting) for setting in CLASS_PLACES.values()},
     BANDWIDTH: _require_peer_region,

@@ -1,4 +1,4 @@
-"""The settings at one version, with the history that led there."""
+"""A snapshot of the cluster settings at one version, together with their change history."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class Snapshot:
 
     @property
     def oldest(self) -> int:
-        """The earliest version that the history leads back to."""
+        """The oldest version that can be reconstructed from the history."""
         return self.changes[-1].version - 1 if self.changes else self.version
 
     def texts(self) -> dict[str, str]:
@@ -41,7 +41,10 @@ class Snapshot:
         return (tuple(rows) for _, rows in groupby(self.changes, key=lambda row: row.version))
 
     def find_last_change(self, setting: AnySetting, scope: Scope) -> SettingChangeRow | None:
-        """Returns the last change that altered the effective value. It may be a tier change or an unset."""
+        """Returns the last change that altered the setting's effective value in this scope.
+
+        That may be the removal of an explicit value, or a change of the cluster's tier, which selects defaults.
+        """
         texts = self.texts()
         present = setting.resolve(Texts(texts), scope)
         for rows in self.versions():
