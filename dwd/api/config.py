@@ -37,7 +37,7 @@ class SignatureV2(Enum):
 
 
 def _parse_boolean(value: object) -> object:
-    """Accepts the same spellings as boolean settings, such as `true` in the file and "1" in the environment."""
+    """Parses the signature_v2 setting: "auto", or any spelling of a boolean, such as `true` or "1"."""
     if isinstance(value, SignatureV2) or value == SignatureV2.AUTO.value:
         return value
     try:

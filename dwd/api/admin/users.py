@@ -116,7 +116,10 @@ async def set_user(
 
 
 def require_limitable(context: AdminContext, *, admin: bool) -> None:
-    """Raises an error unless the user can be barred from creating buckets. That needs IAM and a non-admin user."""
+    """Checks that a user can be barred from creating buckets.
+
+    Raises Conflict if the cluster's active version lacks IAM, and InvalidArgument if the user is an administrator.
+    """
     iam.require_active(context)
     if admin:
         hint = "attach a policy that denies s3:CreateBucket instead"
@@ -187,9 +190,10 @@ def check_given_key(key: AccessKey) -> None:
 
 
 async def require_new_to_regions(context: AdminContext, access_key: str) -> None:
-    """Raises AlreadyExists if the federation has used this key id before.
+    """Raises AlreadyExists if the federation has used this key ID before.
 
-    A region on an older release that missed the deletion would keep the old secret and replicate it.
+    Reusing an ID is unsafe. A region on an older release may have missed the deletion of the old key. It would then
+    keep the old secret and replicate it.
     """
     await context.meta.refresh_view(deadline=context.deadline())
     if context.meta.view.was_key_shared(access_key):

@@ -27,7 +27,10 @@ async def propose(context: AdminContext, command: ControlCommand, *, deadline: f
 
 
 async def await_version(context: AdminContext, needed: int) -> None:
-    """Waits until the control group is at version `needed`, if that version will be activated automatically."""
+    """Waits briefly for the control group to activate version `needed`.
+
+    It returns at once if that version will not be activated automatically. A timeout raises no error.
+    """
     known = min(allowed_version(context.meta.view.topology()), AUTOMATIC)
     deadline = context.clock.monotonic() + (VERSION_SECONDS if known >= needed else 0)
     while context.meta.version(CONTROL_GROUP) < needed and context.clock.monotonic() < deadline:  # noqa: ASYNC110

@@ -64,7 +64,7 @@ def status_of(snapshot: ClusterSnapshot, block: BlockSnapshot) -> str:
 
 
 def list_unavailable_nodes(snapshot: ClusterSnapshot, block: BlockSnapshot) -> tuple[str, ...]:
-    """Returns the event subjects of the nodes that hold the block's unavailable fragments."""
+    """Returns the nodes that hold the block's unavailable fragments, as tags for looking up cluster events."""
     unavailable = (device for device in snapshot.devices if device.id in block.devices and device.state not in SERVING)
     return tuple(dict.fromkeys(subjects.node(device.node_name) for device in unavailable))
 

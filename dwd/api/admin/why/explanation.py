@@ -26,6 +26,6 @@ class Explanation:
     standing: str
     reasons: tuple[Reason, ...] = ()
     subjects: tuple[str, ...] = ()
-    """The tags, each naming a resource such as a node or bucket, under which relevant events are filed."""
+    """The resources whose cluster events are relevant, as tags such as "node/n3"."""
     events: tuple[EventRow, ...] = ()
     """The latest events about those subjects, oldest first."""

@@ -29,7 +29,10 @@ from dwd.net.middleware.request import Effect
 
 NAMED_MAX = 8
 GROUPS_MAX = 8
-"""The most Raft groups listed, leaderless groups first. One dead node may be a member of thousands of groups."""
+"""The most Raft groups that an explanation lists. Groups without a leader come first.
+
+The limit is needed because one dead node may be a member of thousands of groups.
+"""
 JOB_SECONDS = 4.0
 EVENTS_MAX = 5
 SUBJECTS_MAX = 8
@@ -42,7 +45,7 @@ Finder = Callable[[AdminContext, ClusterSnapshot, str], Awaitable[Explanation | 
 
 
 async def explain(context: AdminContext, wanted: str, look: Callable[[], Awaitable[ClusterSnapshot]]) -> Explanation:
-    """Explains the resource named `wanted`, using the snapshot that `look` takes.
+    """Explains the state of the resource named `wanted`. `look` is a function that takes a snapshot of the cluster.
 
     Raises NotFound, or InvalidArgument for an ambiguous id prefix.
     """
@@ -176,9 +179,15 @@ _FINDERS: Mapping[str, Finder] = {
     "block": _find_block,
     "object": _find_object,
 }
-"""The finder for each KIND in KIND/NAME. A name without a kind is tried with each finder, in this order."""
+"""The lookup function for each kind of resource, which operators write as KIND/NAME.
+
+A name without a kind is tried with each function, in this order.
+"""
 _REMEMBERED = {"job": "job", "node": "node", "shard": "group", "group": "group", "device": "device", "bucket": "bucket"}
-"""Maps a kind of resource to the prefix of its events' subjects, so that a removed resource can still be found."""
+"""The prefix with which cluster events are tagged, by kind of resource.
+
+It is used to find the last events of a resource that no longer exists.
+"""
 
 
 def _explain_bucket(

@@ -64,7 +64,7 @@ def explain_unsplit_shard(shard: ShardFacts, rules: Rules, median: Median, last:
 
 
 def job_reasons(context: AdminContext, shards: Collection[int]) -> tuple[Reason, ...]:
-    """Returns a reason for each split, merge or move that changes or creates one of these shards."""
+    """Describes what each split, merge or move is waiting for, if it changes or creates one of these shards."""
     view = context.meta.view
     jobs = {row.job for number, row in jobs_by_shard(view).items() if number in shards}
     for resharding in view.topology().shard_map.reshardings:
@@ -74,7 +74,10 @@ def job_reasons(context: AdminContext, shards: Collection[int]) -> tuple[Reason,
 
 
 async def list_shard_reasons(context: AdminContext, shards: Collection[int]) -> tuple[Reason, ...]:
-    """Describes the splits, merges and moves of these shards, and the most overloaded shards that have no such job."""
+    """Describes what these shards are waiting for.
+
+    It lists their unfinished splits, merges and moves, and then the most overloaded shards that have no such job.
+    """
     view = context.meta.view
     busy = jobs_by_shard(view)
     without_job = [

@@ -25,14 +25,14 @@ class NodeSnapshot:
     full_seconds: float = 0.0
     disk_slow: bool = False
     maintenance_until_unix_ms: int = 0
-    """0 for a node that is not in maintenance."""
+    """When the node's maintenance ends, or 0 if it is not in maintenance."""
     maintenance_reason: str = ""
     failed_over: bool = False
     unapplied: tuple[str, ...] = ()
     """The settings that have not taken effect on this node. `unapplied_why` gives the reason."""
     unapplied_why: str = ""
     autopilot: str = ""
-    """What autopilot waits for before it removes the node; empty while it is up, or autopilot is off."""
+    """What autopilot waits for before it removes the node. Empty if the node is up or autopilot is off."""
 
 
 @frozen
