@@ -45,7 +45,7 @@ _QUOTED = re.compile(r"(?<![^\s(])`([^`]+)`(?=[.,:;?!)]*(?:\s|$))")
 
 
 def url(*segments: object, **query: object) -> str:
-    """Returns the address of a page, like /ui/jobs/j7?after=3. Empty variables are left out."""
+    """Returns the URL of a console page, such as /ui/jobs/j7?after=3. Empty query parameters are omitted."""
     path = "".join(f"/{quote(str(segment), safe='')}" for segment in segments)
     return with_query(ROOT + path, **query)
 
@@ -98,7 +98,7 @@ def render_message(text: str) -> Markup:
 
 
 def render_markdown(text: str) -> Markup:
-    """Renders the little Markdown that runbooks need: code and bold. Anything else stays as it was written."""
+    """Renders code spans and bold text, the only Markdown that runbooks need. Other syntax is shown as written."""
     pieces = _STRONG.split(escape_lines(text))
     return Markup().join(
         Markup("<b>{}</b>").format(piece) if index % 2 else render_message(piece) for index, piece in enumerate(pieces)

@@ -10,7 +10,7 @@ from typing import Literal
 from dwd.base.frozen import frozen
 
 Unit = Literal["", "/s", "B", "B/s", "s", "%"]
-"""With "%", values are fractions, so 1 means 100%."""
+"""The unit of a graph's values. With "%", the values are fractions, so 1 means 100%."""
 
 
 @frozen

@@ -11,7 +11,7 @@ from dwd.base.frozen import frozen
 from dwd.base.units import DAY_SECONDS
 
 SPANS = {"15m": 900, "1h": 3_600, "6h": 21_600, "24h": DAY_SECONDS, "7d": 7 * DAY_SECONDS, "30d": 30 * DAY_SECONDS}
-"""The seconds for each value of the `span` query parameter."""
+"""The time ranges that the `span` query parameter can select, with their lengths in seconds."""
 SPAN_DEFAULT = "1h"
 POINTS = 120
 STEP_SECONDS_MIN = 10

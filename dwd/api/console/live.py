@@ -33,11 +33,11 @@ connections.
 """
 STREAMS_PER_SESSION_MAX = 8
 STREAMS_PER_PERSON_MAX = STREAMS_MAX // 2
-"""Keeps a read-only user from taking all streams away from other operators."""
+"""The most open streams per user. The limit keeps even a read-only user from using up all streams."""
 BEAT_SECONDS = 5.0
 """The heartbeat interval, which lets the browser distinguish a broken connection from an idle cluster."""
 KEPT_MAX = 64
-"""The most rendered parts cached for pages whose streams are about to open."""
+"""The most page parts whose HTML is cached between serving a page and the opening of its event stream."""
 _LINE_END = re.compile(r"\r\n|\r|\n")
 _log = structlog.get_logger("dwd.console")
 
@@ -92,7 +92,7 @@ class Live:
         return html
 
     def refresh(self) -> None:
-        """Renders every part again at once, after a change."""
+        """Re-renders all live page parts immediately. Call it after a change to the cluster."""
         self._kept.clear()
         for feed in self._feeds.values():
             feed.outdated.set()

@@ -1,6 +1,7 @@
 """A stateless OIDC client that authenticates operators with PKCE.
 
-Whoever signs in holds one random `verifier`, in a cookie or in dwctl. State, nonce and challenge are derived from it.
+Each sign-in has one random `verifier`, which is kept in a browser cookie or in dwctl. The OIDC state and nonce, and the
+PKCE challenge, are all derived from the verifier.
 
 Source: OpenID Connect Core 1.0, sections 3.1, 5.3 and 9; RFC 7636; RFC 8628; RFC 9700.
 """
@@ -121,9 +122,10 @@ class OidcClient:
         return claims
 
     async def _add_user_info(self, through: SignOnProvider, claims: oidc.Claims, access_token: object) -> oidc.Claims:
-        """Adds missing claims from the userinfo endpoint. An email and its verified flag come from the same source.
+        """Adds the claims that the ID token lacks from the provider's userinfo endpoint.
 
-        Claims only ever add rights, so a sign-in goes on without them if the provider fails.
+        The email address and its verified flag are always taken together, from either the token or the endpoint. If the
+        endpoint fails, the sign-in continues without the extra claims. That is safe because claims can only add rights.
         """
         url = (await self._fetch_discovery(through)).get("userinfo_endpoint")
         if not isinstance(url, str) or not isinstance(access_token, str):

@@ -57,7 +57,10 @@ class View:
     """The URL's path variables, and the query parameters that the page declares in `Page.query`."""
 
     async def look(self, method: str, /, **fields: object) -> Any:
-        """Calls a read-only method such as "Jobs/ListJobs". The reply is shared for a second, so do not modify it."""
+        """Calls a read-only method such as "Jobs/ListJobs".
+
+        Do not modify the reply, because it may be cached for a second and shared with other viewers.
+        """
         return await self.api.look(self.peer, self.role, method, fields)
 
     async def call(self, method: str, /, **fields: object) -> Any:
@@ -77,9 +80,10 @@ class View:
 
 @frozen
 class Part:
-    """A section of a page, rendered by the macro `name` from the result of `load`. On failure it shows the error.
+    """A section of a page that is loaded and refreshed independently.
 
-    It is rendered again every `seconds` while it has a viewer. With None, only an action refreshes it.
+    The template macro `name` renders the values that `load` returns. If that fails, the section shows the error. While
+    it has a viewer, it is rendered again every `seconds`. If `seconds` is None, only an action refreshes it.
     """
 
     name: str
@@ -151,9 +155,12 @@ class Page:
     All those directories share one namespace, as the static/ directories do.
     """
     section: Section | None = None
-    """The menu section. An unlisted page belongs to the listed page whose path is a prefix of its own."""
+    """The menu section that lists the page, or None if it has no menu entry.
+
+    For a page without an entry, the menu highlights the listed page whose path is a prefix of this page's path.
+    """
     rank: int = 0
-    """The menu lists a higher rank later in its section. Equal ranks have the order of the features."""
+    """The page's position in its menu section, lowest first. Pages of equal rank follow the order of the features."""
     query: tuple[str, ...] = ()
     """The query parameters that the page reads."""
     load: Callable[[View], Awaitable[Values]] | None = None

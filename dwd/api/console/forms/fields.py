@@ -12,7 +12,7 @@ from dwd.base.numbers import parse_number
 from dwd.base.work import Work
 
 SPARE_ROWS = 10
-"""How many rows can be added to a list before the form is saved."""
+"""The number of blank rows that a form offers for adding items to a list."""
 
 Entry = TypeVar("Entry")
 Row = tuple[str, ...]
@@ -30,7 +30,7 @@ class Field:
 
 @frozen
 class Fieldset:
-    """One row of fields. With `add_label`, it is a list of such rows."""
+    """A titled row of form fields. If `add_label` is set, the row repeats, and the user can add more rows."""
 
     name: str
     title: str

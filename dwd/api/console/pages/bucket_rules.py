@@ -1,4 +1,7 @@
-"""Adds, edits and removes one lifecycle rule, CORS rule or tag. The other entries never pass through the browser."""
+"""The page that adds, edits or removes one lifecycle rule, CORS rule or tag of a bucket.
+
+The browser submits only the edited entry. The server merges it into the stored configuration.
+"""
 
 from __future__ import annotations
 

@@ -65,7 +65,7 @@ async def _set_quota(view: View, form: Arguments) -> Done:
 
 
 async def _set_document(view: View, form: Arguments) -> Done:
-    """Stores the XML that the forms of release 1.2 post."""
+    """Stores a configuration that is posted as raw XML, as the forms of release 1.2 do."""
     await _store_configuration(view, form["name"], form["document"])
     return _confirm_saved(view, f"the {form['name']} configuration")
 

@@ -61,7 +61,10 @@ def _make_cursor_before(name: str) -> str:
 
 
 async def find_bucket(view: View) -> Values:
-    """Loads the heading of a bucket's page. Raises NotFound; the listing part reports other problems."""
+    """Loads the heading of a bucket's page. Raises NotFound if the bucket does not exist.
+
+    Other problems with the bucket are reported by the part of the page that lists its objects.
+    """
     name, prefix = view.arguments["bucket"], view.arguments["prefix"]
     listing = await view.look("Admin/ListBuckets", after=_make_cursor_before(name), limit=1, without_usage=True)
     if not listing.buckets or listing.buckets[0].name != name:
