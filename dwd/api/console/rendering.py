@@ -80,7 +80,8 @@ def folders(name: str) -> list[Path]:
 def _escape_invisible(value: object) -> object:
     """Escapes invisible characters in a value that a template prints.
 
-    A value that a form sends back must stay exact, so its template applies the filter `e`, which skips this step.
+    Values that a form will submit again must not be altered. Templates pass those through Jinja's `e` filter, which
+    makes them Markup, and this function leaves Markup unchanged.
     """
     return escape_lines(value) if isinstance(value, str) and not isinstance(value, Markup) else value
 

@@ -15,7 +15,10 @@ from dwd.base.units import KIB
 
 FORM_BYTES_MAX = 64 * KIB
 LARGE_FORM_BYTES_MAX = 384 * KIB
-"""Large enough for a full selection of the longest keys and version IDs."""
+"""The size limit of forms on pages with `has_large_forms`.
+
+It fits the largest selection of objects, even with the longest keys and version IDs.
+"""
 FIELDS_MAX = 4_096
 HTML, JSON = "text/html; charset=utf-8", "application/json"
 

@@ -1,6 +1,9 @@
-"""Sessions and one-time links. Both live in the memory of one node, which keeps only digests of their secrets.
+"""Stores console sessions and one-time sign-in links in the memory of one node.
 
-Invariants: a session that has ended never works again; a link works once; nothing here waits.
+Only digests of their secrets are kept.
+
+Invariants: a session that has ended never becomes valid again. A link works only once. No function here blocks or
+awaits.
 """
 
 from __future__ import annotations
@@ -20,9 +23,12 @@ from dwd.net.pki.peers import Peer
 
 SESSIONS_MAX = 256
 SESSIONS_PER_PERSON_MAX = 16
-"""At this limit, a new session evicts the same user's least recently used session, never another user's."""
+"""The most sessions per user.
+
+At this limit, a new session evicts the same user's least recently used session, never another user's.
+"""
 LIFE_SECONDS = DAY_SECONDS
-"""A session ends after this time however much it is used."""
+"""The maximum lifetime of a session, even if it is in constant use."""
 LINKS_MAX = 256
 LINKS_PER_PERSON_MAX = 16
 LINK_SECONDS = 120

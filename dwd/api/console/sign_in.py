@@ -43,7 +43,10 @@ class SignIn:
         return list(self._context.sign_on.providers()) if self._context.sign_on else []
 
     async def identify(self, form: Arguments, address: str) -> tuple[Peer, str]:
-        """Authenticates a link, or a user and key. Returns the caller and the display name."""
+        """Authenticates a sign-in form, and returns the caller and the display name.
+
+        The form holds either the code of a one-time link, or an API token's name (`user`) and secret (`key`).
+        """
         if form["code"]:
             peer = self._context.links.redeem(form["code"])
             return peer, peer.name
@@ -106,7 +109,7 @@ class SignIn:
 
 
 def destination_of(cookie: str) -> str:
-    """Returns the page that the browser wanted before it left for the provider."""
+    """Reads from the OIDC sign-in cookie the URL to return to after signing in."""
     return unquote(cookie.partition(".")[2])
 
 

@@ -1,4 +1,4 @@
-"""Paginates lists that the admin API returns whole, and handles items that it does not find."""
+"""Helpers for pages: paginate a complete list from the admin API, and turn NotFound into None."""
 
 from __future__ import annotations
 
@@ -25,7 +25,10 @@ class ListPage:
 
 
 def paginate(view: View, rows: Sequence[Any], *kept: str) -> ListPage:
-    """Returns the page at the `skip` query parameter. Its links preserve the parameters named in `kept`."""
+    """Returns one page of `rows`, starting at the offset in the `skip` query parameter.
+
+    The links to adjacent pages preserve the query parameters named in `kept`.
+    """
     skip = min(view.arguments.number("skip"), max(0, len(rows) - 1) // ROWS * ROWS)
     shown, query = rows[skip : skip + ROWS], {name: view.arguments[name] for name in kept}
     return ListPage(

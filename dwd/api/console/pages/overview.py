@@ -1,6 +1,6 @@
 """The overview page, which shows problems and next steps, traffic, capacity, redundancy and error budgets.
 
-All of it is answered from the nodes' memory and history, so a page that stays open wakes no shard.
+Its data comes only from the nodes' memory and recorded history. Leaving it open does not wake hibernating shards.
 """
 
 from __future__ import annotations

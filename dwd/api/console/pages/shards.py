@@ -17,7 +17,8 @@ LISTED = 10
 def _select_tiles(shards: Sequence[Any]) -> list[Any]:
     """Selects the shards to show in the heat map, in key order.
 
-    If there are too many, each run of adjacent shards is represented by a leaderless shard, or else by its hottest.
+    If there are too many, several adjacent shards share one tile. The tile shows a shard without a leader if there is
+    one, and otherwise the most heavily loaded shard.
     """
     width = max(1, -(-len(shards) // TILES_MAX))
     runs = (shards[start : start + width] for start in range(0, len(shards), width))

@@ -12,7 +12,7 @@ from dwd.base.frozen import frozen
 from dwd.base.units import counted
 
 DEVICES_MAX = 300
-"""With more devices than this, the map shows only nodes."""
+"""The most devices that the topology map shows. A cluster with more is shown only down to its nodes."""
 LEVELS = ("zone", "rack", "node", "device")
 
 

@@ -1,4 +1,4 @@
-"""A part that draws one gauge from the history of metrics, with a line for each value of a label."""
+"""Builds a page section that graphs the history of one gauge metric, with a line for each value of a label."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Calls this node's admin API for a viewer, and shares the replies that show the cluster's state.
+"""Calls this node's admin API for a console user. Replies about cluster state are briefly cached and shared.
 
 Requests are given as fields, and replies are the protobuf messages themselves, which templates read directly.
 """

@@ -17,7 +17,10 @@ from dwd.pb.admin.v1 import console_pb2_grpc
 
 class ConsoleServicer(console_pb2_grpc.ConsoleServicer):
     def __init__(self, context: AdminContext, console: tuple[Links, Callable[[], str]] | None) -> None:
-        """`console` is the link store and a function that returns the console's origin, or None if disabled."""
+        """Creates the servicer. `console` is None if the console is disabled.
+
+        Otherwise it holds the store of sign-in links, and a function that returns the console's origin URL.
+        """
         self._context = context
         self._console = console
 
