@@ -76,7 +76,7 @@ class Site:
         ]
 
     async def answer(self, incoming: MountRequest) -> Reply:
-        """Answers any request. Every answer carries the headers that protect the browser."""
+        """Handles an HTTP request, and adds the browser security headers to the response."""
         session = self._find_session(incoming)
         try:
             self._check_transport(incoming)
@@ -220,9 +220,10 @@ class Site:
         return replace(reply, headers={**reply.headers, "Content-Security-Policy": browsers.STORED_POLICY})
 
     async def _stream_while_allowed(self, chunks: _Chunks, session: Session) -> _Chunks:
-        """Yields an empty chunk, then `chunks` while the session is authorized.
+        """Streams `chunks` for as long as the session is authorized.
 
-        After the empty chunk, closing this generator also closes `chunks`.
+        It first yields an empty chunk, which the caller consumes to start the generator. From then on, closing this
+        generator also closes `chunks`.
         """
         async with aclosing(chunks):
             yield b""

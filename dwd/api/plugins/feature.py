@@ -1,7 +1,8 @@
-"""What a feature declares. A declaration is plain data, so tools read it without a running node.
+"""The types with which a feature declares its services, jobs, workers and settings.
 
-Code is named by reference (`dwd.runtime.lazy`), and is imported when it is first used. A `build` or `start`
-reference names a callable that takes the node's `FeatureContext`. It may be async, and runs once on each node.
+A declaration is plain data, so tools can read it without a running node. It refers to code by import path
+(`dwd.runtime.lazy`), and the code is imported on first use. A `build` or `start` path names a callable that takes the
+node's `FeatureContext`. The callable may be async, and runs once on each node.
 """
 
 from __future__ import annotations
@@ -43,7 +44,10 @@ class Service:
     access: Mapping[str, Access]
     """Who may call each method. Nobody may call a method that is not listed."""
     builds: Mapping[str, str] = field(default_factory=dict)
-    """Maps single methods to factories of lighter servicers, so that calling them does not load `build`."""
+    """The import paths of separate servicer factories for individual methods, by method name.
+
+    Calling such a method loads only its small servicer, not the full one in `build`.
+    """
 
 
 @frozen(kw_only=False)
@@ -53,17 +57,23 @@ class JobSpec:
     name: str
     roles: frozenset[Role]
     build: str
-    """Names a factory that returns job kinds, including this one."""
+    """The import path of a factory that returns job implementations, including the one for this kind."""
     endless: bool = False
     """Whether jobs of this kind mostly wait, and so do not count against a node's limit of running jobs."""
     costly_plan: bool = False
     """Whether planning is expensive. If so, only the roles that may start the job may plan it."""
     starts: Mapping[str, str] = field(default_factory=dict)
-    """Maps arguments to the kind of follow-up job that they start. The caller needs permission for that kind too."""
+    """The job arguments that start a follow-up job, each with the kind of that job.
+
+    A caller who passes such an argument needs permission for that kind too.
+    """
     check_start: str = ""
     """Names an async function that takes the context and the caller's role, and raises to refuse starting the job."""
     check_change: str = ""
-    """Like `check_start`, for pausing, resuming and canceling. It also receives the job's row."""
+    """The import path of a check that raises to refuse pausing, resuming or canceling the job.
+
+    It is an async function that takes the context, the caller's role and the job's row.
+    """
 
 
 @frozen(kw_only=False)
@@ -75,7 +85,7 @@ class WorkerSpec:
 
     name: str
     build: str
-    """Names a factory that returns workers, including this one."""
+    """The import path of a factory that returns workers, including this one."""
     when: Condition = always
     pace: float = PACE_DEFAULT
     wakes_on: frozenset[Part] = frozenset()
@@ -133,9 +143,15 @@ class Feature:
     service.
     """
     audited_arguments: str = ""
-    """Like `audited_fields`, for the arguments of its jobs."""
+    """The arguments of this feature's jobs that the audit log may record. The rules of `audited_fields` apply."""
     declared_fields: tuple[str, ...] = ()
-    """A reference to one validated field in each module that declares any, so `dwctl validate` can load them."""
+    """The import paths of the feature's validated input fields, for `dwctl validate`.
+
+    One path per module is enough, because importing a module registers all of its fields.
+    """
     extensions: tuple[Extension, ...] = ()
     start: str = ""
-    """Names a function that runs before the node listens, to install whatever must apply to the first request."""
+    """The import path of a function that runs before the node accepts requests.
+
+    It sets up anything that must already be in effect for the first request.
+    """

@@ -20,7 +20,7 @@ SERVICES: dict[str, Service] = {}
 METHODS: dict[str, Access] = {}
 """Who may call each method, by the method's gRPC path."""
 BUILDS: dict[str, str] = {}
-"""The factory of each servicer, by its service, or by a method such as "Admin/NodeStatus"."""
+"""The import path of each servicer's factory. The key is a service name, or a method such as "Admin/NodeStatus"."""
 AUDITED_FIELDS: set[str] = set()
 AUDITED_JOB_ARGUMENTS: set[str] = set()
 JOBS: dict[str, JobSpec] = {}

@@ -27,7 +27,10 @@ from dwd.runtime.files import Buffer
 
 KEYS_MAX = 1_000
 BODY_BYTES_MAX = 2 * MIB
-"""Twice the size of a thousand of the longest keys, because some clients escape non-ASCII characters."""
+"""The size limit of a batch request's body.
+
+It is twice the size of a thousand keys of maximum length, because some clients escape non-ASCII characters.
+"""
 
 Result = TypeVar("Result")
 GETS_AT_ONCE = 8
@@ -39,7 +42,10 @@ WINDOW_BYTES = GETS_AT_ONCE * BLOB_BYTES_MAX * 8 // 3
 Base64 adds a third, and the encoded content is held twice, in the documents and in their JSON.
 """
 DELETES_AT_ONCE = 32
-"""Each delete is a separate Raft command, and concurrent ones share log batches."""
+"""How many deletes of a batch run concurrently.
+
+Each delete is a separate Raft command, and concurrent commands share log writes.
+"""
 
 
 class Keys(RequestBody):
@@ -166,9 +172,10 @@ async def handle_delete(exchange: Exchange) -> Reply:
 
 
 async def _stream_lines(exchange: Exchange, bucket: str, keys: list[str]) -> AsyncGenerator[Buffer, None]:
-    """Yields an empty chunk once the first window is read, and then one chunk of JSON lines per window.
+    """Reads the blobs in groups of GETS_AT_ONCE, and yields one chunk of JSON lines per group.
 
-    A window holds its memory budget until the client has received it. A slow client's budget is lent to others.
+    An empty chunk comes first, once the first group has been read. Each group reserves memory until the client has
+    received it. If the client is slow, other requests may borrow that reservation.
     """
     budget = exchange.context.filling
     async with aclosing(map_in_windows(keys, GETS_AT_ONCE, lambda key: _read_blob(exchange, bucket, key))) as reading:

@@ -102,7 +102,7 @@ def _require_digits(value: object) -> object:
 
 
 DIGITS = BeforeValidator(_require_digits)
-"""Add this to each numeric query field, after its bounds."""
+"""A validator that accepts only plain digits. Add it to each numeric query field, after the field's bounds."""
 
 
 class Query(RequestBody):
@@ -135,7 +135,7 @@ def query_parameters(model: type[Query]) -> tuple[Parameter, ...]:
 
 
 def json_content(model: type[BaseModel], example: Mapping[str, object] | None = None) -> Content:
-    """Describes a JSON body by reference. `schemas_of` provides the referenced schema."""
+    """Describes a JSON body for OpenAPI, as a `$ref` to the model's schema. `schemas_of` provides that schema."""
     return Content(schema={"$ref": REFERENCE + model.__name__}, example=example)
 
 
