@@ -106,7 +106,7 @@ class Exchange:
         return self.context.middleware.wrap_request(self.request.create_subrequest(effect, self.head.bucket, key))
 
     def require(self, need: Need, bucket: str, start: str = "") -> None:
-        """Checks that the caller's token grants the access `need` to the key or prefix `start` in the bucket.
+        """Checks that the caller's token allows the kind of access in `need`. `start` is a key or prefix in the bucket.
 
         Raises PermissionDenied. See `dwd.objects.access.token_scopes`.
         """
@@ -197,7 +197,10 @@ class Endpoint:
     handle: Handler
     effect: Effect = Effect.LOOK
     method: str = ""
-    """The admin API method, if any. Its handler runs admission itself, after it has read the message."""
+    """The admin API method that this endpoint calls, if any.
+
+    The handler of such an endpoint runs the middleware's admission checks itself, after it has read the message.
+    """
 
 
 def json_reply(document: Mapping[str, object], *, status: int = 200, headers: Mapping[str, str] | None = None) -> Reply:

@@ -14,13 +14,13 @@ from dwd.net.middleware.request import Request
 
 @frozen
 class MountRequest:
-    """One request. The mount writes the caller and the error into `record`."""
+    """An HTTP request for a mounted handler. The handler writes the caller and any error into `record`."""
 
     head: RequestHead
     body: BodySource
     record: AccessRecord
     request: Request
-    """The request's origin. The mount must pass it through the middleware."""
+    """The middleware's description of the request. The mounted handler must run it through the middleware."""
     secure: bool
     """Whether the request came over TLS, either to this listener or to a proxy in front of it."""
     private: bool

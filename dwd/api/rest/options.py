@@ -19,10 +19,10 @@ class RestOptions:
 
     host: str = "127.0.0.1"
     port: int = 7490
-    """0 selects a free port."""
+    """The port to listen on. 0 selects a free port."""
     tls: ssl.SSLContext | None = None
     tls_proxy: bool = False
-    """A proxy terminates TLS, so tokens are accepted over plain HTTP from any address."""
+    """Whether a proxy terminates TLS. If so, tokens are accepted over plain HTTP from any address."""
     proxies: TrustedProxies | None = None
     """The proxies whose X-Forwarded-For header determines the client that policies see."""
     tcp_proxies: TrustedProxies | None = None
@@ -37,7 +37,7 @@ class RestOptions:
         )
     )
     requests_max: int = 128
-    """The most concurrent small requests, and separately large ones. Further requests queue."""
+    """The most concurrent requests. Small and large requests are counted separately, and further requests queue."""
     place_seconds: float = 5.0
     rate: Rate = field(default_factory=lambda: Rate(per_second=500.0, burst=1_000))
     """The rate limit per caller."""
@@ -47,7 +47,7 @@ class RestOptions:
     filling_bytes_max: int = 64 * MIB
     """The total size of the buffers that receive request bodies."""
     step_seconds: float = 0.25
-    """A client that takes longer than this to send 256 KiB continues without a receive buffer."""
+    """How long a client may take to send 256 KiB of a body. A slower client continues without a receive buffer."""
     idle_seconds: float = 60.0
     """How long a client may stall while sending or receiving a body before the request is aborted."""
 

@@ -66,9 +66,10 @@ def region_probes(
     weight: Callable[[], Awaitable[int]],
     why_cut_off: Callable[[Federation], str],
 ) -> tuple[Endpoint, ...]:
-    """Returns the probes for load balancers in front of several regions. `weight` is in percent.
+    """Returns the health endpoints for load balancers in front of several regions.
 
-    HAProxy's agent check reads only the first line of an answer. So the weight is also the reason phrase.
+    `weight` returns the percentage of its normal traffic that this region should receive. The weight is repeated in the
+    HTTP reason phrase, because HAProxy's agent check reads only the first line of a response.
     """
 
     async def serve_region_probe(_exchange: Exchange) -> Reply:

@@ -129,7 +129,10 @@ _SHARED = {
     "s3.request_timeout": ("rest.request_timeout", "timed out reading the body"),
     "validation.json": ("rest.bad_body", ""),
 }
-"""The REST code and message for errors from code shared with S3. An empty message keeps the original."""
+"""Translates errors from modules shared with the S3 API into a REST error code and message.
+
+An empty message means that the original message is kept.
+"""
 
 
 def problem_headers(problem: Mapping[str, Any]) -> dict[str, str]:
@@ -147,7 +150,11 @@ def problem_headers(problem: Mapping[str, Any]) -> dict[str, str]:
 
 
 def problem_of(error: DwError, request_id: str, *, for_operator: bool, repeatable: bool = True) -> dict[str, Any]:
-    """Returns the fields of a `models.Problem`. A `repeatable` request does no harm if it takes effect twice."""
+    """Converts an error to a problem document with the fields of `models.Problem`.
+
+    `repeatable` means that the request does no harm if it takes effect twice. Only then is an unknown outcome reported
+    as retryable.
+    """
     code, message = error.code, error.message
     if is_fixed_limit(error):
         hint = error.hint or "this limit is fixed; remove one first"

@@ -1,7 +1,7 @@
 """Routes a request to its operation by method and path.
 
-A path is a template as google.api.http writes them, of literals, `{name}` for one segment and `{name=**}` for all that
-is left; a verb may follow after a colon:
+Path templates use the syntax of google.api.http. `{name}` matches one segment, and `{name=**}` matches the rest of
+the path. A custom verb may follow after a colon:
 
     /api/v1/jobs/{job}:watch        /api/v1/blobs/{bucket}/{key=**}
 
