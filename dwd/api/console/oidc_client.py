@@ -30,7 +30,10 @@ SCOPES = ("openid", "profile", "email")
 DEVICE_GRANT = "urn:ietf:params:oauth:grant-type:device_code"
 WAITING = frozenset({"authorization_pending", "slow_down"})
 RECENT_SECONDS = 120
-"""The maximum age of the authentication when a compliance framework requires automatic logoff."""
+"""How recently the user must have authenticated at the provider.
+
+The limit applies only if a compliance framework requires automatic logoff.
+"""
 DISCOVERY_SECONDS = 60.0
 AGAIN = "sign in again"
 _log = structlog.get_logger("dwd.admin")

@@ -72,7 +72,10 @@ _PUBLIC_CODES = frozenset(
 Applications choose their consistency level, so they are told which regions answered.
 """
 _SQL_PREFIX = "sql."
-"""SQL errors concern only the caller's own query, so they are never hidden."""
+"""The prefix of SQL error codes.
+
+These errors concern only the caller's own query, so their details are never hidden.
+"""
 _BY_CODE = {
     "geo.level_not_offered": 501,
     "objects.idempotency_key_reused": 422,
