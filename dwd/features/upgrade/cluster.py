@@ -86,4 +86,5 @@ class LiveCluster:
         )
 
     async def burns(self, since: int) -> tuple[Burn, ...]:
+        """Returns how fast the SLOs have used up their error budgets since `since`, in Unix seconds."""
         return await SloReader(self._meta, self._clock).read_burns(since)

@@ -1,4 +1,7 @@
-"""Defines the `[upgrade]` section of dwd.toml. It names a program to run, so no API call may set it."""
+"""Defines the `[upgrade]` section of dwd.toml.
+
+The section names a program that the daemon runs, so it must not be changeable through any API.
+"""
 
 from __future__ import annotations
 

@@ -35,7 +35,7 @@ class UpgradeContext:
         return self.clock.monotonic() + CALL_SECONDS
 
     async def live_job(self, job: int) -> JobRow | None:
-        """Returns the job unless it is over. The answer is linearizable."""
+        """Reads a job's row linearizably. Returns None if the job has finished or does not exist."""
         row = (await self.meta.read(GetJob(job=JobId(job)), deadline=self.deadline())).job
         return None if row is None or row.is_finished else row
 

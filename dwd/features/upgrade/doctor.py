@@ -39,6 +39,7 @@ async def _read_unfinished_upgrade(context: FeatureContext) -> Upgrade | None:
     Source.STATUS,
 )
 def version_mix(facts: Facts) -> Iterator[DoctorFinding]:
+    """Reports that the nodes run different versions. During an upgrade, this is advice rather than a warning."""
     spread = describe_differences({node.name: node.version for node in facts.nodes if node.version})
     if spread:
         yield (advice if facts.of_features.get(SOURCE) else warning)("cluster", spread, "dwctl upgrade status")
@@ -51,6 +52,7 @@ def version_mix(facts: Facts) -> Iterator[DoctorFinding]:
     SOURCE,
 )
 def upgrade_left(facts: Facts) -> Iterator[DoctorFinding]:
+    """Reports an upgrade that has stopped partway or is waiting to be finalized."""
     if (upgrade := facts.of_features.get(SOURCE)) and (upgrade.halted or upgrade.unfinalized):
         yield (warning if upgrade.halted else advice)("cluster", upgrade.summary, "dwctl upgrade status")
 

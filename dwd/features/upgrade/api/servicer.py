@@ -96,9 +96,10 @@ class UpgradesServicer(upgrades_pb2_grpc.UpgradesServicer):
 
 
 async def list_migrations(engine: MigrationEngine, active: int) -> pb.ListMigrationsReply:
-    """Lists all migrations and their states.
+    """Lists all migrations and their states. `active` is the cluster's active version.
 
-    Each node records its own offline migrations, so the cluster knows only whether they may run.
+    Each node records its own offline migrations. For those, the state says only whether the active version allows them
+    to run.
     """
     offline = (
         _encode_migration(migration, State.PENDING if migration.version > active else ON_EACH_NODE)

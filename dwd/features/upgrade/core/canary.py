@@ -25,7 +25,7 @@ REQUESTS_MIN = 20
 SLOWER_SECONDS_MIN = 0.025
 ERRORS_MIN, ERROR_SHARE_MIN = 5, 0.01
 GROWTH_BYTES_MIN = 8 * MIB
-"""Memory counts as leaking only if it grows this much in each of the soak period's last three quarters.
+"""The least memory growth that counts as a leak. It must occur in each of the soak period's last three quarters.
 
 A cache that has filled up stops growing, so it does not count.
 """
@@ -56,11 +56,17 @@ class SoakCursor:
     looks: int = 0
     stride: int = 1
     excess: tuple[int, ...] = ()
-    """The bytes by which the canary's memory exceeded its largest peer's, at every `stride`th observation."""
+    """Samples of how many more bytes of memory the canary used than its largest peer.
+
+    One sample is kept per `stride` observations.
+    """
     peer_bytes: int = 0
 
     def with_observation(self, snapshot: ClusterSnapshot, canary: str, *, seconds: float, now_ms: int) -> SoakCursor:
-        """Returns the cursor with one more observation of a responding canary, `seconds` after the last."""
+        """Returns a copy with one more observation of the canary, which must be responding.
+
+        `seconds` is the time since the previous observation.
+        """
         own = snapshot.nodes[canary]
         peers = [
             node.memory_bytes for node in snapshot.nodes.values() if node.is_responding and node.release != own.release

@@ -1,7 +1,7 @@
 """Decides whether an upgrade may begin. Each pre-flight check is a pure function of previously gathered facts.
 
 Invariant: a check whose facts could not be gathered has failed.
-A waiver exists only where an operator can know better, or can accept the cost (docs/design/upgrades.md).
+A check can be waived only if an operator may know better, or may accept the risk (docs/design/upgrades.md).
 """
 
 from __future__ import annotations
@@ -28,7 +28,10 @@ from dwd.meta.core.control.job_rows import JobRow
 
 BACKUP_SECONDS_MAX = DAY_SECONDS
 DATA_FREE_BYTES_MIN = GIB
-"""Space is needed because logs cannot be compacted while a follower is down, and migrations rewrite rows."""
+"""The free space that an upgrade requires in a node's data directory.
+
+Raft logs cannot be compacted while a follower is down, and migrations rewrite rows.
+"""
 NAMED_MAX = 3
 UNINTERRUPTIBLE = frozenset(
     {
@@ -264,10 +267,10 @@ def list_blocking_checks(findings: Sequence[PreflightResult], waived: Collection
 
 
 def require_no_blockers(findings: Sequence[PreflightResult], waived: Collection[str]) -> tuple[str, ...]:
-    """Requires every check to pass or be waived, and returns the waivers and the passed checks' hints as warnings.
+    """Requires every check to pass or be waived, and returns warnings for the plan.
 
-    Warnings contain no measurements, because the plan's hash covers them. Raises SafetyRefused upgrade.blocked, and
-    whatever `check_waivers` raises.
+    The warnings are the waived checks and the hints of the passed checks. They contain no measurements, because the
+    plan's hash covers them. Raises SafetyRefused upgrade.blocked, and whatever `check_waivers` raises.
     """
     check_waivers(waived)
     if blocking := list_blocking_checks(findings, waived):
@@ -348,7 +351,10 @@ def _find_previous_series(target: Release, source: Release, sites: Sequence[Node
 
 
 def check_installed(target: Release, sites: Sequence[NodeInspection]) -> PreflightResult:
-    """Checks that every node has both releases. Even a manually switched node needs the earlier one for a rollback."""
+    """Checks that every node has the target release and the earlier release installed.
+
+    Even a node that was switched manually needs the earlier release, for a rollback.
+    """
     if silent := [site for site in sites if site.silence and not site.installation]:
         fault = f"cannot inspect {first_few(site.node for site in silent)}: {silent[0].silence}"
         return build_failed_result(

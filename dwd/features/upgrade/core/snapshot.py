@@ -66,7 +66,7 @@ class ClusterSnapshot:
     nodes: Mapping[str, NodeSnapshot]
     """The nodes, keyed by name."""
     groups: Mapping[GroupId, GroupSnapshot | None]
-    """A group is None where no leader answered."""
+    """The state of each Raft group, or None for a group whose leader did not respond."""
     short: int | None
     """The number of blocks with a missing or misplaced fragment, or None if a shard did not report."""
 
@@ -107,7 +107,10 @@ def explain_pending_repair(snapshot: ClusterSnapshot, allowed: int = 0) -> str:
 
 
 def explain_quorum_loss(snapshot: ClusterSnapshot, going: Collection[str]) -> str:
-    """Returns which groups would lose their quorum or last data voter without these nodes, or an empty string."""
+    """Describes the Raft groups that would stop without the nodes in `going`, or returns an empty string.
+
+    A group stops if it loses its quorum, or if its only remaining voters are witnesses.
+    """
     stopped = []
     for group, state in snapshot.groups.items():
         voters = state.members - state.learners if state else frozenset[str]()

@@ -31,7 +31,7 @@ class Waits(StrEnum):
     OPERATOR = "operator"
     """The upgrade has stopped partway and needs an operator."""
     FINALIZING = "finalizing"
-    """Every node has the new release, and nobody has decided to keep it."""
+    """Every node runs the new release, but nobody has started or scheduled finalization."""
 
 
 @frozen

@@ -1,6 +1,6 @@
 """Defines an upgrade as the control group stores it: its spec, its phase, and the progress of each node.
 
-Hazard: these are records (`dwd.meta.records`), which daemons of two releases read. They may only gain fields.
+Hazard: daemons of two releases read these stored classes (`dwd.meta.records`), so they may only gain fields.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ class UpgradeSpec:
     """The release, like "1.1.0"."""
     method: Method = Method.SLOTS
     canary: str = ""
-    """The name of a node. The plan chooses one where this is empty."""
+    """The name of the node to upgrade first. If it is empty, the plan chooses a node."""
     soak_seconds: int = SOAK_SECONDS
     on_failure: OnFailure = OnFailure.STOP
     auto_finalize_seconds: int | None = None
@@ -82,7 +82,10 @@ class PreflightResult:
 
 @frozen
 class Straggler:
-    """The last node of a rollback to 1.0, as release 1.1 stored it. This release does not act on it."""
+    """An obsolete record that this release reads but ignores.
+
+    Release 1.1 used it to track the last node of a rollback to 1.0.
+    """
 
     node: str
     switched_unix_ms: int | None = None
@@ -197,10 +200,10 @@ class NodeUpgrade:
 
 
 def choose_defaults_version(newest: Upgrade | None, active: int) -> int:
-    """Returns the cluster version whose defaults apply, which is normally the active version.
+    """Returns the cluster version that determines default values. This is normally the active version.
 
-    If every node completed an upgrade that is not finalized, the version of that upgrade's target applies if higher.
-    This exception does not cover an upgrade to this binary's own release series.
+    The exception is an upgrade that every node has completed, but that is not finalized. Its target's version then
+    applies, if it is higher. The exception does not cover an upgrade to this binary's own release series.
     """
     if newest is None or newest.phase not in {Phase.UPGRADED, Phase.FINALIZING}:
         return active

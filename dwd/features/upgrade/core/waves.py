@@ -1,12 +1,11 @@
 """Decides which nodes change their release next. A wave is a set of nodes that restart together.
 
-The order is decided anew before each wave, because leaderships move:
+The order is recomputed before each wave, because leaderships move. A zone that was begun is finished first, and the
+zone of the control group's leader comes last. Within a zone, nodes that lead few groups come before nodes that lead
+many. The control group's leader comes last of all, and alone.
 
-1. A zone that was begun is finished first. The zone of the control group's leader comes last.
-2. In a zone, nodes that lead few groups come before those that lead many.
-3. The control group's leader comes last of all, and alone.
-
-A wave lies within one domain whose loss every bucket is meant to survive. It never holds over a third of the nodes.
+All nodes of a wave are in one failure domain, and every bucket is meant to survive the loss of that domain. A wave
+never holds over a third of the nodes.
 """
 
 from __future__ import annotations
@@ -21,7 +20,7 @@ from dwd.features.upgrade.core.arguments import AT_ONCE_MAX
 from dwd.features.upgrade.core.snapshot import ClusterSnapshot, NodeSnapshot
 
 SHARE_MAX = 3
-"""The node count divided by this is the most nodes that may be down. The others then get at most 50 % more clients."""
+"""At most one in this many nodes may be down at once. The other nodes then get at most 50 % more clients."""
 
 
 def choose_canary(snapshot: ClusterSnapshot, target: str, *, wanted: str, sequence: Sequence[str] | None) -> str:
