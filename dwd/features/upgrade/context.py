@@ -55,6 +55,6 @@ class UpgradeContext:
         return str(max(installed or [release for release in known if release.series == series]))
 
     def get_required_order(self, method: Method, *, back: bool) -> Sequence[str] | None:
-        """Returns the names of all nodes in the only order that the method allows, or None where any will do."""
+        """Returns all node names in the order in which `method` must switch them, or None if any order works."""
         rows = self.switcher(method).sequence(self.meta.view.topology().nodes, back=back)
         return None if rows is None else [row.name for row in rows]

@@ -4,7 +4,7 @@
     raise the active version  from here on the earlier release cannot run the cluster
     migrate rows              at the pace of the argument `rows_per_second`
 
-It also finalizes nodes whose binaries were changed by hand, and then records that upgrade for a rollback.
+If an operator replaced the binaries manually, the job also records that upgrade, so that it can be rolled back.
 After a failure or cancellation the cluster keeps serving, and a new finalize job resumes the work.
 """
 
@@ -138,10 +138,14 @@ class FinalizeKind:
         job.conclude(f"the cluster is finalized at release {series_at(version).name} (active version {version})")
 
     async def cancelled(self, job: RunningJob) -> None:
+        """Records in the upgrade that this job was canceled. The phase remains FINALIZING."""
         await self._set_phase(job, Phase.FINALIZING, f"job {job_name(job.id)} was cancelled")
 
     def _list_former_defaults(self, upgrade: Upgrade | None, active: int) -> tuple[SettingEdit, ...]:
-        """Returns edits that pin settings to their current defaults, which a higher active version would change."""
+        """Returns edits that store the current default of each setting whose default is about to change.
+
+        Without them, raising the active version would change the values in effect.
+        """
         stored = self._context.meta.view.topology()
         version = choose_defaults_version(upgrade, active)
         return tuple(
@@ -165,9 +169,10 @@ class FinalizeKind:
         return active
 
     async def _await_automatic_versions(self, job: RunningJob) -> int:
-        """Waits for the active version to reach AUTOMATIC, and returns it.
+        """Waits for the active version to reach AUTOMATIC, and returns the active version.
 
-        On data from release 0.1 the version first rises automatically, and no upgrade can be recorded until then.
+        A cluster with data from release 0.1 first raises its version to AUTOMATIC by itself. No upgrade can be recorded
+        until then.
         """
         while (active := await self._require_ready()) < AUTOMATIC:
             await job.report(blocker=f"the active version to rise automatically from {active} to {AUTOMATIC}")

@@ -3,7 +3,7 @@
     HOOK NODE RELEASE HOST
 
 It exits with 0 once the switch will survive any crash, or with 75 to request a retry. Anything else fails the node.
-It has to do nothing where the node runs that release already. No argument contains a space or begins with a dash.
+It must do nothing if the node already runs that release. No argument contains a space or begins with a dash.
 After the time in the variable SWITCH_EXPIRES (Unix seconds), it should switch nothing and end with 75.
 """
 
@@ -51,13 +51,17 @@ class HookSwitcher:
         """Returns None, because a hook can switch nodes in any order."""
 
     async def look(self, node: NodeRow) -> None:
-        """Returns None, because only the daemon can report its release."""
+        """Returns None, because a hook cannot report what is installed. Only the node's daemon knows its release."""
 
     async def examine(self, node: NodeRow, release: Release) -> None:
-        """Returns None, because the release is unavailable until the hook installs it."""
+        """Returns None, because a release cannot be tested on the node before the hook has installed it."""
 
     async def switch(self, node: NodeRow, release: Release, confirm: Confirm = confirm_always) -> None:
-        """Runs the hook. Its output goes only to this node's log, because every operator can read failure reasons."""
+        """Runs the hook to switch the node to `release`.
+
+        The hook's output goes only to this node's log. It is left out of failure reasons, which every operator can
+        read.
+        """
         host = node.addresses.grpc.rpartition(":")[0].strip("[]")
         if not (_SAFE_ARGUMENT.fullmatch(node.name) and _SAFE_ARGUMENT.fullmatch(host)):
             hint = "use only letters, digits and `._:%-`, or switch that node manually"

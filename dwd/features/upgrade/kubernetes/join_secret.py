@@ -3,8 +3,8 @@
     cluster      the id of the cluster, once there is one
     pod.<name>   empty while that pod asks to join, then its token; the pod removes the key when it has joined
 
-Invariant: the id is written once, by compare-and-swap, before the founder's daemon first runs. So a first pod that has
-lost its volume joins like any other, and founds no second cluster behind the same Service.
+Invariant: the id is written once, by compare-and-swap, before the first pod's daemon runs. So a first pod that has
+lost its volume joins like any other, and does not create a second cluster behind the same Service.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
 Invariants:
 * each migration is applied once and in order, which every group enforces itself (`dwd.meta.core.migrations`);
 * the control group changes its version first in both directions, because features read it and the others follow;
-* a rollback ends only when no replica and no log holds anything of a later version.
+* a rollback ends only when no replica and no log holds data or commands of a later version.
 """
 
 from __future__ import annotations
@@ -37,20 +37,26 @@ LOOK_SECONDS = 0.5
 SURVEYS_MAX = 5
 ASKED_AT_ONCE = 32
 ROWS_PER_SECOND = 30_000
-"""The default migration rate. The verification pass uses a fifth of it."""
+"""The default migration rate. The pass that verifies the rows is charged a fifth as much per row."""
 BATCH_ROWS = 250
 """The initial number of rows per batch, which costs about as much as three small writes.
 
 A client's command waits for at most one batch.
 """
 BATCH_ROWS_MAX = 1_000
-"""Batches grow up to this size to keep the rate when commits are slow. Beyond it, the migration slows down."""
+"""The maximum number of rows per batch.
+
+When commits are slow, batches grow to maintain the migration rate. At this size, the migration slows down instead.
+"""
 OVERLOADED_SECONDS = 0.2
 """A commit that takes longer than this indicates an overloaded node, so batches shrink in favor of clients."""
 BATCHES_PER_SECOND_MIN = 10
 
 Walked = Callable[[int], Awaitable[None]]
-"""Receives the row count of each batch. It is also called before each proposal, and must check the lease."""
+"""A progress callback that receives the row count of each migrated batch.
+
+It is also called with 0 before each proposal, and must check the job's lease.
+"""
 
 
 class MigrationEngine:
@@ -269,7 +275,7 @@ class MigrationEngine:
         return await self._nodes.rehearse(min(holders)[1], group, self.newest)
 
     async def _count_rows_by_group(self, migration: Migration, ledgers: Mapping[GroupId, Ledger]) -> dict[GroupId, int]:
-        """Counts the rows that the migration goes over, in each group that has not finished it."""
+        """Counts the rows in the migration's tables, for each group that has not finished the migration."""
         sizes = dict[GroupId, int]()
         for group, ledger in ledgers.items():
             row = ledger.row(migration.number)

@@ -34,7 +34,10 @@ class NodeVersions:
     """A daemon's report on its binary and its replicas."""
 
     checksums: Mapping[int, str]
-    """`Versions.checksum` of each version that has migrations and that the binary knows."""
+    """The checksum of each cluster version's migrations, keyed by version (`Versions.checksum`).
+
+    It covers the versions that the binary knows and that have migrations.
+    """
     groups: tuple[HeldGroup, ...]
 
 

@@ -31,7 +31,7 @@ class MigrationStatus:
     groups_done: int
     rows_walked: int
     rows_left: int
-    """An estimate: clients add and remove rows meanwhile."""
+    """The number of rows still to migrate. It is an estimate, because clients add and remove rows meanwhile."""
     by: str = ""
     started_unix_ms: int = 0
     duration_ms: int = 0
@@ -40,7 +40,7 @@ class MigrationStatus:
 
 @frozen
 class DryRun:
-    """What the pending migrations did to copies of the groups."""
+    """The result of running the pending migrations on copies of the Raft groups."""
 
     groups: int
     """The number of groups copied. A group is skipped if no row in it would be read or changed."""
@@ -48,7 +48,7 @@ class DryRun:
     seconds: float
     """How long the work itself took on the copies."""
     estimated_seconds: float
-    """How long finalizing would take at its pace."""
+    """How long the real migration would take under its rate limit."""
     faults: tuple[str, ...]
 
 

@@ -15,7 +15,7 @@ Document = dict[str, Any]
 
 DAEMON = "dwd"
 PREPARE = "prepare"
-"""The chart gives these names to the container and to the init container."""
+"""The names of the daemon's container and of the init container in the Helm chart."""
 
 
 class Resource(Enum):
@@ -42,7 +42,10 @@ class StatefulSet:
     release: Release
     """The release in the StatefulSet's pod template."""
     partition: int | None
-    """The controller updates only pods with this ordinal or a higher one. None under the OnDelete strategy."""
+    """The rolling update's partition: the controller updates only pods with this ordinal or a higher one.
+
+    It is None under the OnDelete strategy.
+    """
     observed: bool
     """Whether the controller has seen the last change."""
 
@@ -111,7 +114,10 @@ def unix_ms_of(timestamp: str) -> int:
 
 
 def ordinal_of(stateful_set: str, node: str) -> int:
-    """Returns 2 for the node `dwd-2`. Raises InvalidArgument where the node is no pod of the StatefulSet."""
+    """Returns the pod ordinal in a node's name, such as 2 for `dwd-2`.
+
+    Raises InvalidArgument if the node is not a pod of the StatefulSet.
+    """
     owner, _, number = node.rpartition("-")
     if owner != stateful_set or not (number.isascii() and number.isdigit()):
         raise InvalidArgument(

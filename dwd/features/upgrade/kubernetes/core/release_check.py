@@ -1,9 +1,9 @@
-"""Checks whether a release could run in a pod, through an ephemeral container beside the daemon.
+"""Checks whether a release could run in a pod, by starting it in an ephemeral container beside the daemon.
 
-That container has the daemon's mounts, variables and rights. It runs `dwd pod examine`, and answers in its termination
-message. The machine has pulled the image by then, which shortens the switch.
+The container has the daemon's mounts, environment and security context. It runs `dwd pod examine`, and reports the
+result in its termination message. The check also makes the host pull the image, which shortens the later switch.
 
-Hazard: Kubernetes never removes an ephemeral container. It goes with its pod, so their number is bounded here.
+Hazard: Kubernetes removes an ephemeral container only with its pod, so this module limits their number per pod.
 """
 
 from __future__ import annotations
@@ -22,7 +22,10 @@ REPORT = "/dev/termination-log"
 FRESH_SECONDS = 60
 EXAMINATIONS_MAX = 10
 REPORT_BYTES_MAX = 1_000
-"""The kubelet shares 12 KiB of termination messages among all containers of a pod, and cuts what is longer."""
+"""The size limit of a check's report.
+
+The kubelet shares 12 KiB of termination messages among all containers of a pod, and truncates longer ones.
+"""
 FAULT_CHARACTERS_MAX = 200
 _NO_IMAGE = frozenset({"ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName"})
 

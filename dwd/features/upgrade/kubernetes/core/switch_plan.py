@@ -1,8 +1,10 @@
 """Plans the change to a StatefulSet that switches the release of exactly one pod.
 
-An upgrade lowers the partition by one ordinal at a time. A pod below it keeps its release, even if it is evicted. A
-partition cannot roll back one pod in the middle, and a broken pod must be rolled back first. So a rollback uses the
-strategy OnDelete, and its last step restores the rolling strategy.
+An upgrade lowers the rolling update's partition by one ordinal at a time. A pod below the partition keeps its release,
+even if it is evicted.
+
+A rollback must start with the broken pod, but a partition cannot select one pod in the middle. So a rollback uses the
+OnDelete strategy, and its last step restores the rolling strategy.
 """
 
 from __future__ import annotations
