@@ -6,14 +6,14 @@ takes over finds every node that may be out of service, and finishes those befor
 Hazard: the lease is confirmed just before a switch request is sent, and the request expires soon afterwards. A
 supervisor of release 1.1 ignores the expiry, and a hook may. For those, only the sender checks it.
 
-Two notices tell the cluster that a node is about to restart. Every release heeds them.
+Two notices tell the cluster that a node is about to restart. Every release honors them. Their effects on the node:
 
     failover      it is not ready, leads nothing, and ends connections after their next answer; it refuses no client
     maintenance   what it holds is not rebuilt elsewhere, and its alerts are muted
 
 Invariants:
-* The notices run out by themselves, so an upgrade that is abandoned leaves none behind.
-* The notice of an operator is neither replaced nor withdrawn.
+* The notices expire automatically, so an upgrade that is abandoned leaves none behind.
+* A notice that an operator published is neither replaced nor withdrawn.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ A hook may kill the calling daemon without switching anything. Each new job runn
 alone would never end that loop.
 """
 NODES_A_SECOND = 50
-"""Each poll queries every node, so a large cluster is polled less often."""
+"""The most nodes to query per second. Each poll queries every node, so a large cluster is polled less often."""
 POLL_SECONDS, POLL_SECONDS_MAX = 0.5, 10.0
 
 Holdup = Callable[[ClusterSnapshot, Sequence[NodeSnapshot], Collection[str]], Awaitable[str]]
@@ -78,7 +78,10 @@ _NODES = metrics.counter(
 
 
 def poll_seconds(snapshot: ClusterSnapshot, waited_seconds: float) -> float:
-    """Returns the poll interval. It grows with the wait, and lengthens the wait by at most a tenth."""
+    """Returns the time until the next poll.
+
+    The interval grows to a tenth of `waited_seconds`, so backing off lengthens a wait by at most a tenth.
+    """
     return max(POLL_SECONDS, len(snapshot.nodes) / NODES_A_SECOND, min(waited_seconds / 10, POLL_SECONDS_MAX))
 
 
@@ -141,7 +144,7 @@ class NodeUpgrader:
             await self._save_progress(passage)
 
     async def finish(self, passages: Sequence[NodeUpgrade]) -> None:
-        """Waits until each node is done, has failed or was removed."""
+        """Moves each node through its stages until it is done, has failed or was removed from the cluster."""
         self._waiting, self._wave = {}, {progress.node for progress in passages}
         while passages:
             snapshot = await self._context.cluster.snapshot()
@@ -277,8 +280,9 @@ class NodeUpgrader:
             waiting.least_left, waiting.since = left, self._clock.monotonic()
 
     async def _read_installation(self, node: NodeSnapshot) -> Installation | None:
-        """Returns the node's installation, or None if its supervisor is unreachable. The daemon still reports its
-        release.
+        """Returns the node's installed and active releases, or None if its supervisor is unreachable.
+
+        The caller can then use the release that the daemon reports.
         """
         with suppress(DwError):
             return await self._switcher.look(node.row)
@@ -299,7 +303,10 @@ class NodeUpgrader:
 
 
 def _find_fault(passage: NodeUpgrade, installation: Installation | None) -> str:
-    """Returns why the node cannot complete, based on what its supervisor has seen since this switch."""
+    """Returns why the node's switch has failed, or an empty string.
+
+    It uses the crashes and release changes that the node's supervisor has seen since the switch.
+    """
     if installation is None or passage.switched_unix_ms is None:
         return ""
     if passage.switched_unix_ms == installation.switched_unix_ms:

@@ -1,4 +1,7 @@
-"""Defines what an upgrade needs from the cluster. The plan is the same with slots, a hook or a platform."""
+"""Defines the interfaces through which an upgrade observes the cluster and switches nodes.
+
+They let the same upgrade logic work with a supervisor's slots, an operator's hook or a platform such as Kubernetes.
+"""
 
 from __future__ import annotations
 
@@ -19,11 +22,11 @@ SWITCH_VALID_SECONDS = 10.0
 """A switch request expires this long after its sender has confirmed the job's lease."""
 
 Confirm = Callable[[], Awaitable[None]]
-"""Raises DwError unless the caller may still switch the node."""
+"""A callback that runs just before a node is switched. It raises DwError if the switch is no longer allowed."""
 
 
 async def confirm_always() -> None:
-    """Confirms a switch that belongs to no job."""
+    """Allows the switch unconditionally. This is the `Confirm` callback for a switch outside any job."""
 
 
 class Switcher(Protocol):
@@ -37,7 +40,10 @@ class Switcher(Protocol):
         ...
 
     async def look(self, node: NodeRow) -> Installation | None:
-        """Returns the node's installation, even while its daemon is down, or None if only the daemon knows it."""
+        """Returns the node's installed and active releases, even while its daemon is down.
+
+        Returns None if this switcher cannot tell, so that only the daemon can report its release.
+        """
         ...
 
     async def examine(self, node: NodeRow, release: Release) -> Fitness | None:
@@ -47,8 +53,9 @@ class Switcher(Protocol):
     async def switch(self, node: NodeRow, release: Release, confirm: Confirm = confirm_always) -> None:
         """Requests a graceful restart into the release. Returns once the request will survive any crash.
 
-        It does nothing where the release is active already. It calls `confirm` just before it acts, and passes its
-        errors on. The request's expiry or precondition is fixed before that call, so a stall cannot extend it.
+        It does nothing if the release is already active. It calls `confirm` just before it acts, and raises whatever
+        `confirm` raises. The request's expiry or precondition is fixed before that call, so a stall cannot keep the
+        request valid for longer.
         """
         ...
 
@@ -61,11 +68,14 @@ class Cluster(Protocol):
         ...
 
     def weakest_goal(self) -> Goal:
-        """Returns the largest kind of domain whose loss every bucket is meant to survive."""
+        """Returns the weakest survival goal of any bucket: the largest failure domain that all should survive."""
         ...
 
     async def objections(self, going: Collection[NodeId], *, forced: bool) -> tuple[str, ...]:
-        """Returns why the cluster cannot spare these nodes. With `forced`, only quorum and readability count."""
+        """Returns the reasons why it is unsafe to stop the nodes in `going`.
+
+        With `forced`, only a loss of quorum and unreadable data count.
+        """
         ...
 
     async def hand_over(self, job: RunningJob, going: Collection[NodeId]) -> None:

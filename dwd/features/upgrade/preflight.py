@@ -40,9 +40,15 @@ PREFLIGHT_SECONDS = SOURCE_SECONDS + RELEASE_SECONDS
 AGAIN_SECONDS = 2.0
 ASKED_AT_ONCE = 64
 ROUNDS = 8
-"""The number of rounds in which nodes are examined, so that most replicas of a group or block stay undisturbed."""
+"""Nodes test the new release in this many rounds, not all at once.
+
+The test loads a node, and rounds leave most replicas of each group or block undisturbed.
+"""
 TURN_SECONDS = 25.0
-"""Nodes still waiting after this time are examined together, because each may need all of EXAMINE_SECONDS."""
+"""The longest that a node waits for its round.
+
+All remaining nodes then test the release together, because each may need all of EXAMINE_SECONDS.
+"""
 
 
 class Vitals(Protocol):
@@ -140,7 +146,8 @@ async def inspect_nodes(
 ) -> list[NodeInspection]:
     """Checks whether each node can run `target`.
 
-    With `fetches`, the platform downloads releases on demand, so nothing must be installed and no node waits.
+    `fetches` means that the platform downloads releases on demand. The release then need not be installed, and the
+    nodes are not checked in rounds.
     """
     inspections: dict[str, NodeInspection] = {}
     turns = asyncio.Semaphore(math.ceil(len(rows) / ROUNDS))

@@ -15,9 +15,9 @@ class Batches:
     """The statements that migrate a table in batches, ordered by one numeric or blob column."""
 
     keys: LiteralString
-    """SQL that selects a batch's keys in order: the first ?2 values of the ordering column above ?1."""
+    """SQL that selects the next batch's keys in order. ?1 is the last key already done, and ?2 is the batch size."""
     change: LiteralString
-    """Changes the rows whose values lie above ?1, up to and including ?2."""
+    """SQL that migrates one batch: the rows with keys above ?1, up to and including ?2."""
 
 
 @frozen

@@ -2,8 +2,8 @@
 
     data_dir/migrations/NUMBER-DIGEST.json    an `Applied`; DIGEST is the digest of its target
 
-Each store records its own format, so this history never decides what runs. It rejects a binary that lacks a migration,
-or has a different form of it.
+Each store records its own format, so this history never decides what runs. It serves to reject a binary that lacks
+an applied migration, or has a different checksum for one.
 Invariant: a row is durable before its migration takes effect, and is deleted only after the migration is reverted.
 """
 
@@ -61,7 +61,10 @@ class MigrationHistory:
             self._files.sync_directory(self._directory)
 
     def require_known(self, catalogue: Catalogue) -> None:
-        """Raises VersionRefused where a store had a migration that this binary lacks, or where a checksum differs."""
+        """Checks that this binary knows the migrations that were applied on this node.
+
+        Raises VersionRefused if `catalogue` lacks a migration that was applied to a store, or if a checksum differs.
+        """
         checksums = {migration.number: migration.checksum for migration in catalogue.descriptions}
         for row in self.rows():
             what = f"migration {row.number} ({row.name})"

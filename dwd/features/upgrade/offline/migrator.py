@@ -1,9 +1,9 @@
-"""Brings the stores and the settings file of one node to the formats that its cluster's active version allows.
+"""Migrates one node's SQLite stores and settings file to the formats that the cluster's active version allows.
 
 Invariants: migrations run in order and once, because each store records its format. A store that fails does not block
 the others, and stays usable: a binary reads every format that it can migrate from.
 
-Each SQLite file is migrated while nothing uses it, on a working copy beside it that takes its place at the end.
+Each SQLite file is migrated while it is not in use. The work is done on a copy, which then replaces the file.
 
     NAME              the store; nothing is written to it
     NAME.migrating    the working copy; its table `migrating` says where it came from, and how far the work is
@@ -97,9 +97,9 @@ class Migrator:
         return runs
 
     def dry_run(self, stores: Sequence[Store], version: int, images: Images) -> list[Run]:
-        """Tries the migrations due at `version` or at finalization on snapshots of the stores.
+        """Tests migrations on snapshots of the stores, so the daemon may be running.
 
-        The daemon may be running.
+        It covers the migrations needed at `version`, and those that finalizing the upgrade will need.
         """
         runs = list[Run]()
         for number, store in enumerate(stores):
@@ -232,7 +232,7 @@ class WorkingCopy:
         self._vfs = vfs
 
     def write(self, migration: Description, way: Way, to_format: int) -> int:
-        """Makes a verified copy of the format asked for, and returns how many rows its batches changed."""
+        """Copies the store, migrates the copy to `to_format` and verifies it. Returns the rows changed in batches."""
         with _translate_errors(f"applying {migration} to {self._store}"):
             origin = f"{migration.checksum} {to_format} {self._settle()}"
             if not self._has_origin(origin):
@@ -304,7 +304,7 @@ class WorkingCopy:
 
 
 def _apply_batch(copy: apsw.Connection, batches: Batches) -> bool:
-    """Changes the next rows. Returns whether there were any."""
+    """Migrates the next batch of rows, and returns whether any rows were left to migrate."""
     with _transaction(copy):
         after = copy.execute("SELECT after FROM migrating").get
         # nosemgrep: sql-from-values - declared as a literal

@@ -1,6 +1,8 @@
-"""Runs this region's side of a regional rollout: consent, claim, upgrade, and the weight for load balancers.
+"""Runs this region's side of a multi-region upgrade.
 
-Each region stores its own weight, outside the federation config. So changing it needs no majority of the regions.
+An admin consents to the upgrade. A coordinating job then claims the region, upgrades it, and sets its traffic weight
+for load balancers. Each region stores its own weight outside the federation config, so a change needs no majority of
+the regions.
 """
 
 from __future__ import annotations
@@ -109,7 +111,10 @@ class RegionAgent:
         return await self._change(claims.withdraw_consent)
 
     async def check_region_versions(self, versions: PreflightResult, target: Release) -> PreflightResult:
-        """Fails the version check if a region would be two series behind. An unreachable region causes a warning."""
+        """Adds a check of the other regions to the pre-flight result `versions`.
+
+        The result fails if a region would be two release series behind `target`. An unreachable region adds a warning.
+        """
         federation = self._federation()
         if federation is None or not versions.passed or target.series == self._series().name:
             return versions

@@ -42,7 +42,10 @@ def require_waivers(consent: Consent, waived: Sequence[str], *, asker: Region, o
 
 
 def acquire_claim(consent: Consent, warrant: Warrant, *, asker: Region, own: Region, after_upgrade: int) -> Claim:
-    """Returns the claim of the job. A later job of the same region takes over. Raises PermissionDenied, Conflict."""
+    """Returns the claim that gives the job in `warrant` control of this region's upgrade.
+
+    A job takes over from an earlier job that ran in the same region. Raises PermissionDenied, Conflict.
+    """
     old = consent.claim
     require_consent(consent, warrant.target, asker=asker, own=own)
     if old is not None and old.region == asker.name:
@@ -63,9 +66,9 @@ def acquire_claim(consent: Consent, warrant: Warrant, *, asker: Region, own: Reg
 
 
 def with_traffic_weight(claim: Claim, percent: int, now_ms: int) -> Claim:
-    """Returns the claim with a new traffic weight.
+    """Returns the claim with a new traffic weight, and updates the time from which SLOs are evaluated.
 
-    SLOs are counted per minute. The minute in which the weight fell is ignored, because it includes earlier misses.
+    SLOs are counted per minute. If the weight falls, the current minute is skipped, because it includes earlier misses.
     """
     if not 0 <= percent <= FULL:
         raise InvalidArgument("upgrade.weight", f"a weight must be between 0 and {FULL} percent")
