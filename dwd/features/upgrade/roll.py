@@ -2,8 +2,8 @@
 
     open the upgrade    takes the next number, or takes over the upgrade that it resumes
     switch the canary   one node changes its release
-    soak                it is watched; if it fails, it goes back and the job fails
-    roll                the other nodes follow in waves; a failure stops or goes back, as ordered
+    soak                the canary is monitored; if it fails, it is rolled back and the job fails
+    roll                the other nodes follow in waves; a failure stops or rolls back, as `on_failure` says
 
 Its arguments are those of `dwd.features.upgrade.core.arguments`, or `resume` with the number of the upgrade.
 
@@ -62,7 +62,10 @@ WAVES_SHOWN = 12
 LOOK_SECONDS = 2.0
 SILENCE_SECONDS = 30.0
 RECENT_SECONDS = 60
-"""The last minute is also evaluated separately, because a late fault would be averaged away over the whole soak."""
+"""The length of the recent window in which the canary's requests are also evaluated separately.
+
+An average over the whole soak test would hide a fault that appears late.
+"""
 
 
 class RollKind:
@@ -122,6 +125,7 @@ class RollKind:
         job.conclude(f"every node runs {upgrade.order.target}; {upgrade.soaked}{then}")
 
     async def cancelled(self, job: RunningJob) -> None:
+        """Cleans up the upgrade after its job was canceled."""
         await abort.handle_cancellation(self._context, job)
 
     async def _run_step(self, job: RunningJob, upgrade: Upgrade) -> RolloutFailure | None:
@@ -173,8 +177,8 @@ class RollKind:
     def _require_not_finalized(self, planned: Upgrade) -> None:
         """Raises Conflict if finalization has begun since the plan, because no node could then be rolled back.
 
-        Finalization needs no recorded upgrade, so each job checks for the other. A control replica that shows the later
-        job shows both.
+        A finalize job can start without an upgrade record, so the roll job and the finalize job each look for the
+        other. The later job always sees the earlier one, because a control replica that has the later job has both.
         """
         finalizing = any(row.kind == FINALIZE for row in self._context.meta.view.live_jobs())
         if finalizing or Release.parse(f"{self._series().name}.0") > Release.parse(planned.source):
@@ -333,7 +337,11 @@ class Soak:
         return describe_child_failure(self._watch, node, now_ms) or next(iter(node.faults), "")
 
     async def _find_regression(self, *, last: bool) -> str:
-        """Checks for regressions once per metric sample. Until the last check, a fault must appear twice in a row."""
+        """Describes how the canary's errors, latency or SLOs have become worse, or returns an empty string.
+
+        It checks once per metric sample. A fault must appear in two consecutive checks, unless this is the `last`
+        check.
+        """
         if self._watch.seconds < STEP or not (last or self._watch.seconds - self._judged_at >= STEP):
             return ""
         self._judged_at, whole = self._watch.seconds, self._compute_window()

@@ -1,6 +1,6 @@
 """The job "upgrade.rollback" brings every node back to the release that it ran before the newest upgrade.
 
-    take the upgrade over     a job that still rolls is cancelled
+    take the upgrade over     an upgrade job that is still running is canceled
     lower the active version  only after finalizing; migrations run backward
     roll back                 nodes that are down or have failed come first, and the others follow in waves
 
@@ -104,6 +104,7 @@ class RollbackKind:
             job.conclude(f"every node runs {upgrade.source} again")
 
     async def cancelled(self, job: RunningJob) -> None:
+        """Cleans up the upgrade after its rollback job was canceled."""
         await abort.handle_cancellation(self._context, job)
 
     async def _take_over(self, job: RunningJob, details: Details) -> None:

@@ -18,7 +18,11 @@ from dwd.objects.deleted_keys import KIND as DELETED_KEYS
 
 @frozen(kw_only=False)
 class RollbackGuard:
-    """Reverts migrations after running each stored data kind's rollback checks, and cleans up leftover data."""
+    """Wraps the reverting of migrations with safety checks and cleanup.
+
+    It first runs the rollback checks that each kind of stored data declares. It also removes leftover data that the
+    earlier release cannot handle.
+    """
 
     migrations: Downgrader
     dr: DrContext

@@ -39,7 +39,7 @@ class Rollout:
     """Upgrades or rolls back the nodes in waves. A forced rollback continues even if writes or redundancy suffer."""
 
     straggler = None
-    """Always None. Programs written against 1.2 may read it."""
+    """An obsolete attribute that is always None. It remains because programs written for 1.2 may read it."""
 
     def __init__(
         self, context: UpgradeContext, job: RunningJob, upgrade: Upgrade, *, back: bool = False, forced: bool = False
@@ -110,7 +110,10 @@ class Rollout:
     def _find_lost_nodes(
         self, passages: Mapping[str, NodeUpgrade], snapshot: ClusterSnapshot
     ) -> dict[str, NodeUpgrade]:
-        """Returns the failures of nodes that stay down. With force, they do not block the rollback of the others."""
+        """Returns the nodes that a forced rollback skips, because they failed in this job and are still down.
+
+        The result is empty unless the rollback is forced.
+        """
         failed = (
             passage for passage in passages.values() if passage.stage is Stage.FAILED and passage.job == self._job.id
         )
@@ -166,7 +169,10 @@ class Rollout:
     async def _find_blocker(
         self, snapshot: ClusterSnapshot, wave: Sequence[NodeSnapshot], gone: Collection[str]
     ) -> str:
-        """Returns why the wave may not stop now. The nodes in `gone` have already been switched."""
+        """Returns why the wave's nodes may not be stopped now, or an empty string.
+
+        The nodes in `gone` have already been switched.
+        """
         names = {node.name for node in wave}
         why = explain_unhealthy(snapshot, apart=gone) or (
             explain_pending_repair(snapshot) if self._redundant and not gone else ""

@@ -37,7 +37,7 @@ LOOK_SECONDS = 0.5
 SURVEYS_MAX = 5
 ASKED_AT_ONCE = 32
 ROWS_PER_SECOND = 30_000
-"""The default migration rate. The pass that verifies the rows is charged a fifth as much per row."""
+"""The default migration rate. Verifying a row counts as a quarter of a row, so it takes a fifth of the total."""
 BATCH_ROWS = 250
 """The initial number of rows per batch, which costs about as much as three small writes.
 

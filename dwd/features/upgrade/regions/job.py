@@ -1,4 +1,5 @@
-"""The job "upgrade.regions" plans a rollout. Region by region, it moves traffic away, upgrades, and moves it back.
+"""Implements the job "upgrade.regions". For each region in turn, it moves the traffic away, upgrades the region, and
+moves the traffic back.
 
 The stored rollout is the desired state, and every poll resends it to the region. So any runner can resume anywhere.
 Invariant: the job lowers the weight of one region at a time, and restores it however the job ends.
@@ -95,6 +96,7 @@ class RegionsKind:
         job.conclude(f"upgraded to {rollout.target}: {upgraded}; each region is finalized separately")
 
     async def cancelled(self, job: RunningJob) -> None:
+        """Cleans up after the job was canceled: releases the claimed regions, which restores their traffic."""
         await self._create_run(job).end("the job was cancelled")
 
     def _create_run(self, job: RunningJob) -> _RolloutRun:
@@ -112,7 +114,10 @@ class _RolloutRun:
         self._warrant = Warrant(target=self.target, job=job.id, epoch=job.fence.epoch)
 
     async def claim_regions(self) -> None:
-        """Claims all regions first, so that another region's job cannot drain a second one at the same time."""
+        """Claims all regions before any is upgraded.
+
+        This keeps a job in another region from moving traffic away from a second region at the same time.
+        """
         await self._rollouts.open(self._job, self._planned)
         for name in self.regions:
             await self._ask(name, SteerRegion(warrant=self._warrant))
@@ -132,7 +137,10 @@ class _RolloutRun:
             step = await self._read_step(name)
 
     async def end(self, reason: str) -> None:
-        """Releases all claims. Raises a retryable error only for a region whose traffic may still be reduced."""
+        """Ends the rollout: releases all claimed regions, and marks those in progress as failed with `reason`.
+
+        A failure to release a region is raised only if it is retryable and the region's traffic may still be reduced.
+        """
         rollout = await self._rollouts.find_by_job(self._job.id)
         for leg in rollout.legs if rollout else ():
             begun = leg.stage not in {RegionStage.WAITING, RegionStage.DONE, RegionStage.FAILED}
@@ -287,7 +295,7 @@ def _describe_progress(name: str, progress: RegionProgress) -> str:
 @frozen
 class _PlannedRegion:
     leg: RegionStep | None
-    """None for a region that runs the release already."""
+    """The region's planned step, or None if the region already runs the release."""
     line: str
     warnings: Sequence[str] = ()
 

@@ -46,7 +46,7 @@ class Weight:
     def _was_rolled_back(self, claim: Claim) -> bool:
         """Returns whether the claimed upgrade was rolled back.
 
-        This does not wait for the job, because after a rollback no node may be able to update the load balancers.
+        The weight is then restored without the job, because later no node may be able to update the load balancers.
         """
         upgrade = upgrade_of(claim, self._upgrades.read_cached_history(self._meta.view))
         return upgrade is not None and upgrade.phase is Phase.ROLLED_BACK

@@ -21,8 +21,9 @@ from dwd.pb.upgrade.v1 import migrating_pb2_grpc
 
 
 class GrpcMigrating:
-    """Implements `dwd.features.upgrade.migrations.ports.MigratingNodes`. This node is asked over the wire like any
-    other.
+    """Sends migration requests to nodes over gRPC, even to the local node.
+
+    Implements `dwd.features.upgrade.migrations.ports.MigratingNodes`.
     """
 
     def __init__(self, channels: Channels) -> None:

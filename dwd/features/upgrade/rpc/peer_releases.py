@@ -1,4 +1,7 @@
-"""Refuses to start beside a daemon that is more than one series older. Only a stopped cluster may skip a series."""
+"""Prevents this daemon from starting while another node runs a release that is over one series older.
+
+A series can be skipped only by stopping the whole cluster.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,10 @@ ASKED_AT_ONCE = 64
 
 
 async def require_compatible_peers(channels: Channels, peers: Iterable[NodeId], active_version: int) -> None:
-    """Raises VersionRefused if a responding peer is too old. Skips the check if the active version rules that out."""
+    """Raises VersionRefused if a responding peer's release is too old to run alongside this one.
+
+    No peer is queried if the active version is already too high for such a release to run.
+    """
     if active_version >= PREVIOUS_SERIES.version:
         return
     too_old: list[pb.NodeInfo] = []

@@ -1,4 +1,4 @@
-"""Parses the arguments of the job "upgrade.regions". It also takes those of "upgrade.roll", for each region.
+"""Parses the arguments of the job "upgrade.regions". Arguments of "upgrade.roll" are passed on to each region.
 
 regions   comma-separated names, in upgrade order; default: all
 hold      seconds for which each weight is held

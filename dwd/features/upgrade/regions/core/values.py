@@ -1,6 +1,6 @@
-"""Defines the stored state of a regional rollout, in the region that runs it and in each one that it upgrades.
+"""Defines the stored state of a multi-region upgrade, both in the coordinating region and in each upgraded one.
 
-Hazard: these are records (`dwd.meta.records`), which daemons of two releases read. They may only gain fields.
+Hazard: daemons of two releases read these stored classes (`dwd.meta.records`), so they may only gain fields.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ FULL = 100
 RAMP_WEIGHTS = (5, 10, 25, 50, 75, FULL)
 """The steps by which a region's traffic is restored, in percent of its usual weight."""
 UPGRADED = frozenset({Phase.UPGRADED, Phase.FINALIZING, Phase.FINALIZED})
-"""In these phases every node of a region runs the new release."""
+"""The upgrade phases in which every node of a region runs the new release."""
 
 
 class RegionStage(StrEnum):
@@ -89,18 +89,18 @@ class Claim:
     """The region that runs the job."""
     warrant: Warrant
     after_upgrade: int
-    """The number of the last local upgrade that does not belong to the job."""
+    """The number of this region's last upgrade before the job's own. Only later upgrades can belong to the job."""
     percent: int = FULL
     shifted_unix_ms: int = 0
     judged_since: int = 0
     """The start of the period in which the job monitors the SLOs: a whole minute, in Unix seconds."""
     ended: bool = False
-    """An ended claim is retained so that a late request from the same job is rejected."""
+    """Whether the claim has ended. The record is kept so that a late request from the same job is rejected."""
 
 
 @frozen
 class Consent:
-    """The upgrade that this region's operators allow other regions to run here, and the job that has claimed it."""
+    """This region's permission for other regions to upgrade it. It also records the job that controls the upgrade."""
 
     target: str = ""
     """The release that other regions may upgrade this one to; empty for none."""
