@@ -31,9 +31,9 @@ class UpgradeService:
         self.store, self.method, self.findings = context.store, context.method, findings
 
     async def find_live_job(self) -> JobRow | None:
-        """Returns the live job that owns the newest upgrade, or else any other live upgrade job.
+        """Returns the unfinished job that owns the newest upgrade, or else any unfinished upgrade job.
 
-        The other job may not have claimed the upgrade yet, or may need no upgrade record.
+        The fallback covers a job that has not claimed the upgrade yet, or that needs no upgrade record.
         """
         upgrade, other = await self.store.newest(), find_upgrade_job(self._context.meta.view.live_jobs())
         if upgrade is not None and (row := await self._context.live_job(upgrade.job)) is not None:

@@ -12,7 +12,7 @@ from dwd.pb.admin.v1 import admin_pb2, admin_pb2_grpc, diagnosis_pb2, diagnosis_
 
 STATUS_SECONDS = 10.0
 MACHINE_SECONDS = 5.0
-"""A node of any release takes up to 3 seconds to examine its disks."""
+"""The timeout for reading a node's disk usage. A node of any release needs up to 3 seconds for that."""
 
 
 class GrpcVitals:
@@ -22,6 +22,7 @@ class GrpcVitals:
         self._node, self._channels = node, channels
 
     async def status(self) -> tuple[list[Daemon], list[Credential]]:
+        """Returns the state of every daemon, and the remaining lifetimes of the node and CA certificates."""
         stub = admin_pb2_grpc.AdminStub(self._channels.to(self._node))
         reply = await call(stub.ClusterStatus, admin_pb2.ClusterStatusRequest(), seconds=STATUS_SECONDS, mutation=False)
         daemons = [

@@ -107,7 +107,10 @@ class Artefact:
             yield cls(archive, trusted)
 
     def copy(self, wheel: Wheel, target: Path) -> None:
-        """Copies a wheel out and checks the copy, which nobody else can change afterwards. Raises Corrupt, OSError."""
+        """Extracts a wheel to `target`, and verifies the copied bytes against the signed hash.
+
+        Unlike the artifact, the copy cannot be changed by anyone else after the check. Raises Corrupt, OSError.
+        """
         digest = hashlib.sha256()
         with target.open("wb") as out:
             for piece in self._read_chunks(wheel):
@@ -117,7 +120,7 @@ class Artefact:
             raise Corrupt("slot.bad_hash", f"{wheel.name} does not match its signed checksum", hint=ANEW)
 
     def _read_chunks(self, wheel: Wheel) -> Iterator[bytes]:
-        """Reads at most one byte more than was signed."""
+        """Yields the wheel's content, stopping one byte past the size in the signed manifest."""
         left = wheel.size_bytes + 1
         with _translate_read_errors(), self._archive.open(f"wheels/{wheel.name}") as entry:
             while piece := entry.read(min(left, MIB)):

@@ -13,7 +13,7 @@ from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
 class PruneResult:
     removed: tuple[Release, ...]
     kept: dict[Release, str]
-    """The reason for each slot that remains."""
+    """Why each remaining slot was kept."""
 
 
 def rollback_target(activation: ActivationRecord | None) -> Release | None:

@@ -1,4 +1,5 @@
-"""Makes a virtual environment of wheels, without pip or a network. It is built in one place and used in another.
+"""Builds a virtual environment from wheels, without pip or a network. The environment is built in a temporary
+directory, and runs from its final one.
 
 Source: PEP 405 (pyvenv.cfg), and the PyPA's "Binary distribution format". Only what Python imports is unpacked: a
 slot has no use for the scripts, headers and data of its libraries. Every function may be repeated, and raises OSError.
@@ -108,7 +109,10 @@ def _resolve_install_path(name: str) -> PurePosixPath | None:
 
 
 def finish_environment(root: Path, home: Path, release: Release, libraries: Path | None) -> None:
-    """Prepares the environment to run from `home`, and tests it. Raises InvalidArgument if it cannot run."""
+    """Completes and tests the environment in `root`. Its scripts refer to `home`, where it will be moved.
+
+    Raises InvalidArgument if the release cannot run.
+    """
     own = _find_dwd_distribution([root / _PACKAGES, *filter(None, [libraries])])
     for entry in own.entry_points.select(group="console_scripts"):
         script = root / "bin" / entry.name

@@ -40,10 +40,13 @@ class _Passed:
 
 
 class Examiner:
-    """Examines one release at a time, because a trial takes disk space. `own_faults` apply to every release.
+    """Checks whether installed releases could run on this node.
 
-    Starting an upgrade plans it twice, so a pass is cached for a while. The cache is dropped when the slot, the
-    settings or the `marker` of the data's version change. A failure is never cached.
+    It checks one release at a time, because a check takes disk space. `own_faults` returns problems that are reported
+    for every release.
+
+    Starting an upgrade plans it twice, so a successful result is cached for a while. The cache is dropped when the
+    slot, the settings file or the `marker` file, which holds the data's version, changes. A failure is never cached.
     """
 
     def __init__(

@@ -22,7 +22,10 @@ from dwd.runtime import portable
 from dwd.runtime.os_files import OsFiles
 
 PROGRESS = ".progress"
-"""A directory in an unfinished slot. It has a file for each wheel that is unpacked, so that a repetition skips it."""
+"""The directory that tracks progress inside an unfinished slot.
+
+It has a file for each unpacked wheel, so that a resumed installation skips that wheel.
+"""
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
 

@@ -1,4 +1,5 @@
-"""Records which slot a node runs, beside its identity. The daemon's user can write there, so no code is stored there.
+"""Records which slot a node runs, in a directory beside the node's identity. The daemon's user can write to that
+directory, so it holds no code.
 
     active          a link to the slot
     RELEASE.json    the activation record (`core.activation`); only that of the active one counts
@@ -32,7 +33,8 @@ class ActiveLink:
         self.release_dir = release_dir
 
     def read(self) -> ActivationRecord | None:
-        """Returns the activation record, or None before the first activation. A damaged record counts as settled.
+        """Returns the activation record, or None before the first activation. If the record is damaged, the linked
+        release counts as stable (`SETTLED`).
 
         Raises Corrupt for a link that names no release, PermissionDenied, StorageFailed.
         """

@@ -1,6 +1,6 @@
 """Runs a daemon as a child of the supervisor. It starts on standby, and opens no data or ports until `leave_standby`.
 
-The supervisor is to the daemon what systemd would be: it listens to READY, STATUS and WATCHDOG (sd_notify(3)).
+The supervisor takes the role of systemd: it receives the daemon's READY, STATUS and WATCHDOG (sd_notify(3)).
 `dwd.node.standby` is the child's side.
 """
 
@@ -19,12 +19,15 @@ from dwd.features.upgrade.slots.release_directory import Slot, in_use
 
 MESSAGE_BYTES_MAX = 4_096
 _CREDENTIALS = struct.Struct("3i")
-"""The process, user and group of a datagram's sender, as the kernel vouches for them (unix(7))."""
+"""The layout of a datagram sender's process, user and group IDs, which the kernel verifies (unix(7))."""
 _WITHHELD = frozenset({"NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC", "PYTHONHOME", "PYTHONPATH"})
 
 
 def variables_for_child() -> dict[str, str]:
-    """Returns this process's variables, without those that are systemd's or that would import another dwd."""
+    """Returns this process's environment variables for use by a child process.
+
+    Omits systemd's variables, and those that could make Python import another installation of dwd.
+    """
     return {name: value for name, value in os.environ.items() if name not in _WITHHELD}
 
 

@@ -56,7 +56,7 @@ class Slot:
 
     @property
     def program(self) -> Path:
-        """The script `dwd`. Its name is public, while the modules behind it may move in a later release."""
+        """The path of the slot's `dwd` script. Unlike module names, the script's name is stable across releases."""
         return self.path / "bin" / "dwd"
 
     def origin(self) -> Origin | None:
@@ -150,7 +150,10 @@ class ReleaseDirectory:
                 raise SafetyRefused("slot.in_use", f"{release} uses the libraries of {lender.release}", hint=hint)
 
     def remove_leftovers(self, pattern: str) -> None:
-        """Deletes what unfinished changes left. Call it inside `lock_for_change`."""
+        """Deletes the entries matching `pattern`, which interrupted installations or removals left behind.
+
+        Call it inside `lock_for_change`.
+        """
         for path in self.root.glob(pattern):
             if path.is_symlink():
                 path.unlink()
@@ -198,10 +201,10 @@ def hold_flock(path: Path, how: int) -> Iterator[None]:
 
 @contextmanager
 def in_use(environment: Path) -> Iterator[None]:
-    """Keeps an environment from being removed. Raises OSError.
+    """Holds a shared lock on an environment, so that it cannot be removed during the block. Raises OSError.
 
-    Any local user can lock a slot, which must not keep a daemon from starting. Continuing without the lock is safe,
-    because that user's lock also prevents removal.
+    If someone holds a conflicting lock, the block runs without one. Otherwise any local user could keep a daemon from
+    starting. This is safe, because that user's lock also prevents removal.
     """
     with ExitStack() as held:
         with suppress(BlockingIOError):

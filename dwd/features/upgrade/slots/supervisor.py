@@ -1,6 +1,6 @@
 """Keeps the daemon of the active slot running, and replaces it when another slot becomes active.
 
-One loop reconciles the running daemon with the link. A switch only changes the link, so it survives any crash. A new
+One loop reconciles the running daemon with `ActiveLink`. A switch only changes the link, so it survives any crash. A new
 process loads its code and settings while the old one still serves. A release that fails to load therefore causes no
 interruption.
 
@@ -39,7 +39,7 @@ class Timeouts:
     ready_seconds: float
     """How long a new release may take to load, and then to become ready."""
     probation_seconds: float
-    """How long the release must then serve without interruption."""
+    """How long a new release must serve without interruption, once it is ready, to count as stable."""
     stop_seconds: float
     """How long a daemon may drain before it is killed."""
     watchdog_seconds: float = 0.0

@@ -22,9 +22,11 @@ class SlotSwitcher:
         """Returns None, because supervisors can switch nodes in any order."""
 
     async def look(self, node: NodeRow) -> Installation:
+        """Returns the node's installed releases and the state of its daemon."""
         return await self._create_client(node).look()
 
     async def examine(self, node: NodeRow, release: Release) -> Fitness:
+        """Asks the node's supervisor whether the release could run there."""
         return await self._create_client(node).examine(release)
 
     async def switch(self, node: NodeRow, release: Release, confirm: Confirm = confirm_always) -> None:

@@ -102,5 +102,8 @@ def record_uptime(activation: ActivationRecord, seconds: float, *, probation_sec
 
 
 def next_restart_delay(seconds: float) -> float:
-    """Returns the next restart back-off, after a start that followed a pause of `seconds` failed quickly."""
+    """Returns the delay before the next restart, which doubles the previous delay `seconds` within limits.
+
+    The delay grows while the daemon keeps failing soon after its start.
+    """
     return backoff.double_pause(seconds, PAUSE_SECONDS_FIRST, PAUSE_SECONDS_MAX)

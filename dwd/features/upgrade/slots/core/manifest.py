@@ -1,6 +1,6 @@
 """Verifies an artifact's manifest, which lists a release and its wheels' hashes. Only the manifest is signed.
 
-Invariant: nothing of a manifest is parsed before a trusted key has been found to have signed it.
+Invariant: a manifest is parsed only after its signature has been verified with a trusted key.
 """
 
 from __future__ import annotations

@@ -57,8 +57,8 @@ class SupervisorClient:
     async def switch(self, release: Release, confirm: Confirm = confirm_always) -> None:
         """Requests a switch to the release. The request may have arrived even if this raises Unavailable.
 
-        The expiry is in the supervisor's own time, so clock skew does not matter. A supervisor of release 1.1 ignores
-        it. The call therefore has the same deadline, and is not sent after that.
+        The request's expiry is based on the supervisor's clock, so clock skew does not matter. A supervisor of release
+        1.1 ignores the expiry. So the gRPC call has the same deadline, and is not sent once that has passed.
         """
         expires_ms = (await self._request_status()).now_unix_ms + int(SWITCH_VALID_SECONDS * 1000)
         request, loop = pb.SwitchRequest(release=str(release), expires_unix_ms=expires_ms), asyncio.get_running_loop()
