@@ -94,7 +94,8 @@ class UpgradeStore:
         await self._upgrades.trim(KEPT_MAX, details=self._passages, fence=job.fence)
 
     async def change(self, number: int, change: Callable[[Upgrade], Upgrade], *, fence: Fence | None) -> Upgrade:
-        """Stores the result of `change`, which may raise to refuse. A new phase gets a timestamp and an event.
+        """Updates an upgrade by applying `change`, which may raise to abort the update. If the phase changes, the time
+        and an event are recorded too.
 
         Raises Conflict unless the upgrade is the newest.
         """

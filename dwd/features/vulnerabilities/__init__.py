@@ -1,4 +1,4 @@
 """Finds known vulnerabilities in the dependencies of dwd.
 
-A node's own scan starts in `startup`, dwctl's in `inputs`, and calls enter at `api.servicer`.
+`startup` sets up a node's own scans, `inputs` prepares dwctl's scans, and `api.servicer` handles admin calls.
 """

@@ -1,4 +1,7 @@
-"""Defines the `[advisories]` section of dwd.toml. It names a program and a trusted key, so no API may set it."""
+"""Defines the `[advisories]` section of dwd.toml.
+
+The section names a program to run and a trusted key, so it must not be changeable through any API.
+"""
 
 from __future__ import annotations
 

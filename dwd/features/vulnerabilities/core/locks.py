@@ -1,4 +1,4 @@
-"""Reads the pins of a lock in pip's format, as `make lock` and `pip freeze` write it."""
+"""Parses the pinned package versions of a pip lock file, as written by `make lock` or `pip freeze`."""
 
 from __future__ import annotations
 
@@ -14,8 +14,9 @@ _INCLUDING = ("-r", "-e", "--requirement", "--editable")
 
 
 def parse_pins(text: str, name: str) -> list[Component]:
-    """Returns the pinned packages of all platforms. Raises InvalidArgument for an unpinned line, which would look clean
-    if skipped.
+    """Returns the pinned packages, including those for other platforms.
+
+    Raises InvalidArgument for an unpinned line. Skipping it would make that package seem free of vulnerabilities.
     """
     components = []
     for number, line in enumerate(text.splitlines(), start=1):

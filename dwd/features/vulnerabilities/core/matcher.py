@@ -2,7 +2,7 @@
 
 Invariants:
 * An incomplete scan (one with `doubts`) is never clean or tolerated.
-* An incomplete scan keeps the earlier findings of components that are still there. A failed source fixes nothing.
+* An incomplete scan keeps the earlier findings of components that are still there. They do not count as fixed.
 """
 
 from __future__ import annotations
@@ -47,7 +47,10 @@ def evaluate(
     ignores: Sequence[Ignore] = (),
     before: Scan | None = None,
 ) -> Scan:
-    """Returns the scan of the components. `before` is the previous scan of the same target."""
+    """Matches the components against the advisories in `knowledge`, and returns the scan result.
+
+    `before` is the previous scan of the same target.
+    """
     unordered = (
         component for component in components if parse_comparable_version(component.version, component.subject) is None
     )

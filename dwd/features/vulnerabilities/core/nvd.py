@@ -1,9 +1,9 @@
-"""Reads the answers of NVD, which knows native libraries and has scores for most CVEs.
+"""Parses responses of the National Vulnerability Database (NVD), which covers native libraries and scores most CVEs.
 
-Many CVEs never get a CPE. Those are judged by what their authors say, and count for every version if that is unclear.
+Many CVEs have no product identifier (CPE). They apply to the versions that their authors list, or to all if unclear.
 
 Source: NIST, "CVE API" 2.0; NIST IR 7695 for the names of products (CPE).
-Hazard: conditions such as "only on Windows" are not weighed, so such a CVE is reported on every system.
+Hazard: conditions such as "only on Windows" are ignored, so such a CVE is reported on every system.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _NAMESAKES = frozenset({"ruby"})
 _UNAFFECTED = "unaffected"
 _NO_START = frozenset({"", "0", "*", "-", "n/a", "unspecified"})
 _COMPARISON = re.compile(r"(?:>=\s*([^\s,]+),\s*)?<(=?)\s*(\S+)")
-"""Some authors write a range into the version, like ">= 1.2, < 1.4"."""
+"""Matches a range such as ">= 1.2, < 1.4", which some CVE authors write in the version field."""
 _SERIES = re.compile(r"((?:\d+\.)*)(\d+)\.\*")
 
 
@@ -118,7 +118,10 @@ class Cve(ExternalModel):
         return next((description.value for description in self.descriptions if description.lang == "en"), "")
 
     def _find_stated_ranges(self, product: Product) -> list[VersionRange] | None:
-        """Returns the ranges stated by the CVE's authors, or None if unknown versions may be affected."""
+        """Returns the affected version ranges that the CVE's authors state for the product.
+
+        Returns None if the product may be affected, but the versions are unknown.
+        """
         named = [entry for statement in self.affected for entry in statement.entries if entry.name]
         own = [
             entry.spans() for entry in named if product.has_name(entry.name) and entry.vendor.lower() not in _NAMESAKES

@@ -27,7 +27,10 @@ from dwd.features.vulnerabilities.core.versions import is_in_version_range, pars
 _LABELS = {"moderate": Severity.MEDIUM} | {severity.value: severity for severity in Severity}
 _MALICIOUS = "MAL-"
 _RANKS = {"fixed": 0, "introduced": 1, "last_affected": 2}
-"""Orders the events of one version, so that the version is affected if one span ends where the next begins."""
+"""The sort order of OSV range events that name the same version.
+
+"fixed" precedes "introduced", so a version counts as affected if one range ends there and the next begins there.
+"""
 
 
 class _Score(ExternalModel):

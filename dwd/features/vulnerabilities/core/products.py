@@ -15,9 +15,12 @@ class Product:
     cpe: str
     """The vendor and the product, as NVD calls them."""
     keywords: tuple[str, ...] = ()
-    """Descriptions are searched for these words."""
+    """The words that identify this product in a CVE's description."""
     cna: str = ""
-    """NVD's identifier of the project's own CVE Numbering Authority, whose descriptions seldom name the product."""
+    """NVD's identifier of the project's own CVE Numbering Authority (CNA).
+
+    It helps to recognize the project's own CVEs, whose descriptions seldom name the product.
+    """
 
     def has_name(self, name: str) -> bool:
         return name.strip().lower() in {self.name, *self.keywords}
@@ -40,6 +43,9 @@ KNOWN = (
 
 
 def product_of(cpe: str) -> Product:
-    """Returns the product with this CPE. An unknown library, as from a later release, is searched for by name."""
+    """Returns the product with this CPE name.
+
+    A later release may report a library that is not in KNOWN. Its name then serves as the only search keyword.
+    """
     name = cpe.partition(":")[2]
     return next((product for product in KNOWN if product.cpe == cpe), Product(name=name, cpe=cpe, keywords=(name,)))

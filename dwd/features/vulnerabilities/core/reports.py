@@ -21,7 +21,7 @@ from dwd.features.vulnerabilities.core.values import Scan, Vulnerability
 YANKED = "YANKED-"
 """The id prefix of findings about releases that were yanked from the package index."""
 _SCORES = {Severity.LOW: 2.0, Severity.MEDIUM: 5.5, Severity.HIGH: 8.0, Severity.CRITICAL: 9.5}
-"""Substitute scores for severities that have none, because GitHub sorts by score."""
+"""The score to report for a finding that has a severity but no CVSS score. GitHub sorts findings by score."""
 
 
 def severity_counts(findings: Iterable[Vulnerability]) -> str:

@@ -33,7 +33,10 @@ def parse_comparable_version(text: str, subject: str) -> Version | None:
 
 
 def is_in_version_range(version: Version, span: VersionRange, subject: str) -> bool:
-    """Returns whether the version is in the range. An invalid bound is open: a false alarm is better than a miss."""
+    """Returns whether the version is in the range.
+
+    A bound that cannot be parsed is ignored, because a false alarm is better than a missed vulnerability.
+    """
     tests = ((span.first, operator.ge), (span.after, operator.gt), (span.last, operator.le), (span.fixed, operator.lt))
     return all(
         holds(version, bound) for text, holds in tests if text and (bound := parse_comparable_version(text, subject))
@@ -48,7 +51,10 @@ def affects(advisory: Advisory, version: Version) -> bool:
 
 
 def find_fixed_version(version: Version, advisories: Iterable[Advisory]) -> str:
-    """Returns the lowest later fix version that none of the advisories affects, or an empty string if there is none."""
+    """Returns the lowest version above `version` that is listed as a fix and that no advisory affects.
+
+    Returns an empty string if there is none.
+    """
     reported = list(advisories)
     fixes = {
         fix: span.fixed
