@@ -110,7 +110,10 @@ class SkewedClock:
 
 
 class Faults:
-    """Injects faults into the daemon of `node`. It watches the rules file while `ways` or `following` is active."""
+    """Injects faults into the daemon of `node`, as a rules file specifies.
+
+    The file is reloaded on every change while a `ways` or `following` block is open.
+    """
 
     def __init__(self, path: Path, settings: Settings, node: NodeId, clock: Clock) -> None:
         """Raises InvalidArgument if the node listens beyond loopback, or if the rules file is invalid."""
@@ -170,6 +173,7 @@ class Faults:
         return self._relay.detour(node, port)
 
     def relay(self, own: NodeId, directory: Directory) -> FaultProxy:
+        """Creates a proxy that cuts and delays this node's connections according to the current rules."""
         return FaultProxy(
             own,
             directory,
@@ -197,7 +201,10 @@ class Faults:
                 self._apply_rules()
 
     def _apply_rules(self) -> None:
-        """Applies the rules that are not looked up on each operation."""
+        """Copies the clock offset, disk space and sync delay from the rules to the clock and the file system.
+
+        The other rules are looked up on each operation.
+        """
         self.clock.offset_ms = self._rules.clock_ms.get(self._node, 0)
         if self._files is not None:
             self._files.space_bytes = 0 if self._node in self._rules.full else None

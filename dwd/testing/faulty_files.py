@@ -26,7 +26,7 @@ class FaultyFiles:
         self.dead = False
         self.sync_fails = False
         self.failing_writes = 0
-        """How many of the next writes fail, half done."""
+        """The number of upcoming writes that fail after writing half of their data."""
         self.read_fails = False
         self.failing_ranges: dict[Path, tuple[int, int]] = {}
         """The start and end offsets of unreadable data, by path."""

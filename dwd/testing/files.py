@@ -1,8 +1,8 @@
 """An in-memory `Files` implementation for tests and the simulator. A simulated power loss drops unsynced data.
 
-The model of `MemoryFiles.power_loss` is harsher than most file systems: every unsynced write survives sector by
-sector or not at all, in any order; changes of size likewise; each directory change since its `sync_directory` too. A
-rename is atomic. What was synced survives whole.
+`MemoryFiles.power_loss` is harsher than most real file systems. Each sector of an unsynced write may survive or be
+lost, in any order. The same holds for each unsynced size change, and for each directory change since the last
+`sync_directory`. A rename is atomic. Synced data always survives.
 """
 
 from __future__ import annotations
@@ -26,10 +26,13 @@ class MemoryFiles:
     def __init__(self, *, capacity_bytes: int = GIB) -> None:
         self.lock = threading.RLock()
         self.life = 0
-        """Increases with every crash. Files opened before a crash reject all operations."""
+        """The number of simulated crashes so far. Files opened before a crash reject all operations."""
         self.capacity_bytes = capacity_bytes
         self.loses_next_sync = False
-        """The next sync fails as on Linux: its writes never reach the device, but are read until `drop_cache`."""
+        """Set this to make the next sync fail the way it does on Linux.
+
+        The unsynced writes then never reach the device, but reads still return them until `drop_cache` is called.
+        """
         self._names: dict[Path, Inode] = {}
         self._durable_names: dict[Path, Inode] = {}
         self._changes: list[NameChange] = []

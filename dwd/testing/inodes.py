@@ -62,7 +62,10 @@ def apply_content(content: bytearray, change: Write | Resize) -> None:
 
 
 def after_power_loss(inode: Inode, rng: Rng) -> bytearray:
-    """Returns the durable content plus, at random, none, all, a prefix or a subset of the unsynced sectors."""
+    """Returns the file's content after a simulated power loss.
+
+    The synced content always survives. A random choice keeps none, all, a prefix or a subset of the unsynced sectors.
+    """
     content = bytearray(inode.durable)
     mode = rng.below(4)
     pieces = [piece for change in inode.unsynced for piece in split_into_sectors(change)]

@@ -63,7 +63,10 @@ async def build(dump: Path, out: Path, *, key_file: Path, nvd: Nvd | None, now_u
 
 
 def _read_dump(dump: Path, now_unix_ms: int) -> tuple[list[Advisory], int]:
-    """Returns the advisories and the time of the last change. Any unreadable record is fatal: it may affect dwd."""
+    """Reads an OSV dump, and returns its advisories and the time of its latest change.
+
+    A record that cannot be read fails the whole dump, because that record might affect dwd.
+    """
     advisories: list[Advisory] = []
     newest = 0
     try:

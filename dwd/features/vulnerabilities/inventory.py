@@ -1,6 +1,6 @@
 """Lists this process's Python packages, the native libraries that they bundle, and the system libraries.
 
-Hazard: a native library is listed only if it tells its version. Those inside grpcio and pyeclib do not.
+Hazard: a native library is listed only if it reports its version. Those inside grpcio and pyeclib do not.
 """
 
 from __future__ import annotations
@@ -24,9 +24,12 @@ from dwd.features.vulnerabilities.core.versions import normalize_version
 INSTALLED = "installed"
 SYSTEM = "system"
 OWN_NAME = "dwd"
-"""dwd is not on the package index, so an advisory under this name would concern an unrelated package."""
+"""The package name that is left out of the inventory.
+
+dwd is not on the package index, so an advisory under this name would concern an unrelated package.
+"""
 PRODUCTS = {product.name: product.cpe for product in KNOWN}
-"""The native libraries, and what NVD calls them."""
+"""Maps each native library's name to its product identifier (CPE) in NVD."""
 
 
 def list_installed_components(*, system: bool = True) -> tuple[Component, ...]:

@@ -34,7 +34,10 @@ class LocalScan:
         )
 
     def publish_scans(self, latest: Callable[[], NodeScan | None]) -> None:
-        """Publishes a worker's scans, also as gauges. A node without an advisory source has no readings or alerts."""
+        """Makes `latest` the source of this node's scan results, and starts reporting them as gauges.
+
+        A node without an advisory source never calls this, so it has no gauge readings or alerts.
+        """
         self._latest = latest
         FAILING.watch(self._count_failing)
         UNKNOWN.watch(lambda: float(bool(self.last_scan().doubts)))

@@ -1,4 +1,4 @@
-"""The gauges of scans. Every node declares them, also one without a source of advisories."""
+"""Declares the gauges of vulnerability scans. Every node declares them, even if it has no advisory source."""
 
 from dwd.runtime.observability.metrics import Audience, gauge
 

@@ -130,7 +130,10 @@ class ScanWatch:
         return None
 
     def _read_inputs(self, components: Sequence[Component], now: int) -> tuple[tuple[Ignore, ...], AdvisorySet, str]:
-        """Returns the ignored findings, what is wrong with their file, and the hash of all inputs."""
+        """Returns the ignore entries, any error in the ignore file, and a hash of all inputs of the scan.
+
+        The error is returned as an `AdvisorySet` that marks the scan as incomplete.
+        """
         plan, today = self._plan, day_of(now)
         try:
             ignores, trouble = load_ignore_file(plan.ignore, now), AdvisorySet()

@@ -1,6 +1,6 @@
 """Keeps the daemon of the active slot running, and replaces it when another slot becomes active.
 
-One loop reconciles the running daemon with `ActiveLink`. A switch only changes the link, so it survives any crash. A new
+One loop reconciles the running daemon with that slot. A switch only changes a link, so it survives any crash. A new
 process loads its code and settings while the old one still serves. A release that fails to load therefore causes no
 interruption.
 

@@ -108,6 +108,7 @@ def look_up_advisories(
 
 
 def _head(lines: Iterator[bytes], key: Ed25519PublicKey) -> Head:
+    """Reads the first three lines, verifies their signature, and returns the parsed header. Raises Corrupt."""
     magic, head, signature = (next(lines, b"") for _ in range(3))
     if magic != MAGIC:
         raise Corrupt("advisories.corrupt", "it is not a signed advisory database that this release supports")

@@ -75,7 +75,11 @@ async def _query_source(source: str, question: Callable[[], Awaitable[list[Advis
 async def _add_ratings(
     advisories: list[Advisory], raters: dict[str, Callable[[str], Awaitable[Rating | None]]]
 ) -> list[Advisory]:
-    """Adds ratings. Each rater handles the ids that start with its key, until it fails. Unrated counts as high."""
+    """Returns the advisories with severity ratings added.
+
+    `raters` maps an ID prefix to a function that fetches the rating for such an ID. A function that fails is not called
+    again. An advisory that remains unrated counts as high severity.
+    """
     ratings: dict[int, Rating | None] = {}
     for prefix, rater in raters.items():
         with suppress(Unavailable, Corrupt):

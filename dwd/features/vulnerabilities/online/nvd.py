@@ -13,7 +13,7 @@ from dwd.features.vulnerabilities.core.values import Advisory, Rating
 from dwd.features.vulnerabilities.online.web import RetryPolicy, fetch
 
 PAGE_CVES = 50
-"""Pages are small because one CVE may list hundreds of products."""
+"""The number of CVEs requested per page. It is small because one CVE may list hundreds of products."""
 CVES_MAX = 5_000
 """The maximum number of CVEs that one query may return."""
 
@@ -25,7 +25,10 @@ class Nvd:
         self._url, self._patience = url, patience
 
     async def fetch_product_advisories(self, products: Iterable[str]) -> list[Advisory]:
-        """Returns the advisories of all versions of the products, also those to which NVD has added no CPE."""
+        """Returns the advisories for all versions of the products.
+
+        This includes CVEs that NVD has not tagged with a product identifier (CPE).
+        """
         advisories: list[Advisory] = []
         for product in sorted(products):
             reported = await self._fetch_advisories(product, {"virtualMatchString": f"cpe:2.3:a:{product}"})

@@ -1,4 +1,4 @@
-"""Runs pip-audit, which asks OSV, and the pip beside it, which knows the releases that were yanked.
+"""Runs pip-audit to query OSV, and runs pip from the same environment to find yanked releases.
 
 Neither installs or builds anything, so no code of a package runs.
 """

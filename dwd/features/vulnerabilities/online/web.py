@@ -21,7 +21,7 @@ from dwd.net.http.tls import client_context
 ANSWER_BYTES_MAX = 16 * MIB
 ATTEMPTS = 4
 _RETRYABLE_STATUSES = frozenset({403, 429, 500, 502, 503, 504})
-"""Includes 403, which NVD returns when it rate-limits a caller."""
+"""The HTTP statuses that are retried. NVD returns 403 when it rate-limits a caller."""
 
 
 @frozen
