@@ -33,9 +33,10 @@ Answer = TypeVar("Answer")
 
 
 class AdminClient(Services):
-    """A client of the first node that responds. Connecting fails over to other nodes, but a sent call does not.
+    """A gRPC client of the first node that responds. Connecting fails over to other nodes, but a sent call does not.
 
-    Transfers pass `seconds=None`, since the link may be slow. Pings find a lost node, and a node limits its own work.
+    Large transfers disable the timeout with `seconds=None`, because the link may be slow. They still cannot hang:
+    keepalive pings detect a lost node, and each node limits its own work.
     """
 
     def __init__(

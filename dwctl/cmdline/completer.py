@@ -15,7 +15,7 @@ from dwctl.cmdline.dispatch import Load
 from dwd.base.help_pages import HELP, list_choices, list_subcommands, summary
 
 _PLAIN = re.compile(r"[\w.,:/=@+-]+")
-"""Matches the words that are safe to offer, because shells insert completions without quoting them."""
+"""Matches the words that are safe to offer as completions. Shells insert completions without quoting them."""
 
 
 def completions(load: Load, words: Sequence[str]) -> list[str]:

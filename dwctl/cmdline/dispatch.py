@@ -1,4 +1,7 @@
-"""Runs one command line: a verb, a page of help or of the manual, or an error that suggests what was meant."""
+"""Dispatches one command line.
+
+It runs a command, prints a help or manual page, or raises an error that suggests the intended command.
+"""
 
 from __future__ import annotations
 
@@ -53,7 +56,10 @@ def run(load: Load, words: Sequence[str]) -> int:
 
 
 def _build_usage_hint(name: str, command: Any) -> str:
-    """Returns a hint. Only read-only verbs get an example, because people paste hints."""
+    """Returns the hint for a usage error.
+
+    Only read-only commands get an example, because people paste hints into their shell.
+    """
     see = f"see `{name} --help`"
     if not is_runnable(command):
         return f"put options after the command; {see}"

@@ -1,6 +1,6 @@
 """Classifies commands by their effect, which determines their shared options.
 
-A verb that is not named here is taken to change the cluster, through `AdminClient.change`.
+A command that is not listed here is assumed to change the cluster, through `AdminClient.change`.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ READING_WORDS = frozenset(
         "status",
     }
 )
-"""A verb that ends in one of these words changes nothing."""
+"""The last words that mark a command as read-only, such as "list" in `bucket list`."""
 READING = frozenset(
     {
         "audit export",
@@ -80,7 +80,7 @@ READING = frozenset(
         "worker gateways",
     }
 )
-"""The other verbs that change nothing. Some write what they read into a file that the operator names."""
+"""The read-only commands that READING_WORDS does not cover. Some save their output to a file the operator names."""
 LOCAL = {
     "backup export": "copy the repository into volumes",
     "backup import": "verify the volumes, and copy them if --to is given",
@@ -114,7 +114,7 @@ LOCAL = {
 OWN_PLANS = ("raft member ", "runbook ")
 """Prefixes of commands that have --dry-run and --wait but no --plan, because their plans have no hash."""
 FOLLOWING = frozenset({"cluster verify", "job watch", "runbook status"})
-"""These verbs follow a job without having --wait."""
+"""The commands that watch a job's progress although they have no --wait option."""
 
 
 def is_read_only_command(verb: str) -> bool:

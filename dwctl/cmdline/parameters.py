@@ -27,7 +27,10 @@ _JSON = Parameter("as_json", Parameter.KEYWORD_ONLY, default=False, annotation=J
 
 @dataclass(slots=True)
 class _Group:
-    """The options that one parameter stands for. `make` takes their values, and `rank` orders them in the help."""
+    """The command-line options that one function parameter expands to.
+
+    `make` builds the parameter's value from the options' values. `rank` orders the groups in the help.
+    """
 
     options: list[Parameter]
     make: Callable[..., object]
@@ -35,7 +38,7 @@ class _Group:
 
 
 def expand_command_options(verb: Callable[..., None]) -> Callable[..., None]:
-    """Returns the verb as a function of plain arguments and options, which typer can read."""
+    """Wraps a command function so that its signature has only plain arguments and options, which typer can read."""
     cleanup = ExitStack()
     groups = {
         name: _expand_parameter(parameter, cleanup)

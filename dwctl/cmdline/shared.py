@@ -30,7 +30,7 @@ from dwd.base.exits import exit_code
 
 PREFIX = "shared_"
 _SURROGATE = re.compile("[\ud800-\udfff]")
-"""Python decodes each invalid UTF-8 byte of an argument as a surrogate."""
+"""Matches a surrogate character, which Python substitutes for each invalid UTF-8 byte of an argument."""
 _OUT_OF_RANGE = "Value out of range: "
 
 
@@ -101,7 +101,10 @@ def add_shared_options(verb: str, command: Any) -> None:
 
 @contextmanager
 def translate_value_errors(verb: str, values: Iterable[object]) -> Iterator[None]:
-    """Raises InvalidArgument for a text or number that no request can carry, and for a path that cannot be used."""
+    """Converts errors caused by bad argument values into InvalidArgument.
+
+    It covers text that is not UTF-8, numbers that do not fit into a request, and paths that cannot be used.
+    """
     try:
         yield
     except UnicodeError as error:  # the name of a file may be any bytes, so this cannot be checked in advance

@@ -1,6 +1,6 @@
 """Normalizes argument values before a command receives them, so that nodes of every release accept them.
 
-A parameter whose type is an enum needs no row here. docs/values.md gives the grammar.
+A parameter whose type is an enum needs no entry in the tables below. docs/values.md gives the grammar.
 """
 
 from __future__ import annotations
@@ -76,7 +76,7 @@ BY_VERB: Mapping[tuple[str, str], Rewrite] = {
 
 
 def normalize_argument(verb: str, parameter: Any, value: Any) -> Any:
-    """Returns a value, or a list of them, as the verb expects it. Raises typer.BadParameter."""
+    """Normalizes an argument value, or a list of values, for the command `verb`. Raises typer.BadParameter."""
     if isinstance(value, list | tuple):
         return [normalize_argument(verb, parameter, element) for element in value]
     if type(value) is not str:

@@ -24,7 +24,10 @@ SYNONYMS = {
 
 
 def suggest_commands(known: Sequence[str], words: Sequence[str], commands: Iterable[str]) -> list[str]:
-    """Returns commands that `words` may mean. `known` are the words before them, which were understood."""
+    """Returns the commands that the user may have meant by the unrecognized `words`.
+
+    `known` holds the preceding words, which were recognized.
+    """
     paths = [tuple(command.split()) for command in commands]
     typed = [word for word in words if not word.startswith("-")][:2]
     if not typed:

@@ -21,7 +21,7 @@ IMPLIED = {"sql": "query"}
 
 @frozen
 class Found:
-    """The command that the first words of a line name, and the words after them."""
+    """A resolved command line: the command, the words that name it (`path`), and the remaining words (`rest`)."""
 
     path: tuple[str, ...]
     command: Any
@@ -64,7 +64,10 @@ def find(root: Any, words: Sequence[str]) -> Found:
 
 
 def insert_implied_verb(words: Sequence[str]) -> Sequence[str]:
-    """Inserts the implied verb, as in `dwctl sql QUERY`. A single plain word is treated as a mistyped verb."""
+    """Inserts a group's default subcommand, so that `dwctl sql QUERY` becomes `dwctl sql query QUERY`.
+
+    Nothing is inserted before a plain lowercase word, which counts as a subcommand even if it is mistyped.
+    """
     noun, first = [*words, "", ""][:2]
     if noun not in IMPLIED or first in {"--help", "-h"} or re.fullmatch(r"[a-z][a-z|-]*", first):
         return words

@@ -1,7 +1,7 @@
 """Finds the values that complete an argument: the cluster's nodes, buckets, jobs and so on.
 
 A child process asks the cluster and writes the answer into a cache. The shell waits for it for LIMIT_SECONDS at most,
-and then gets what the cache holds. The child goes on, so that a slow cluster's values are there at the next tab.
+and then gets what the cache holds. The child keeps running, so a slow cluster's values are ready next time.
 
 Hazard: the child is forked, which is safe only because grpc has not been imported yet.
 """
@@ -104,7 +104,10 @@ ASKING: dict[str, Callable[[AdminClient], Values]] = {
     "shard": lambda client: (group for group in _list_groups(client) if group[1] not in {"control", "audit"}),
     "user": _list_users,
 }
-"""The function that fetches each kind of value. A parameter named after a kind takes that kind."""
+"""Maps each kind of completion value, such as "bucket", to the function that fetches those values.
+
+A parameter with the same name as a kind is completed with that kind's values.
+"""
 _OTHER_NAMES = {"groups": "group", "owner": "user", "all-of": "node", "remove-node": "node", "remove-device": "device"}
 _BY_VERB = {
     ("alert channels remove", "name"): ("channel",),
@@ -125,7 +128,7 @@ _BY_VERB = {
     ("why", "thing"): ("node", "job", "bucket"),
 }
 _CREATING_VERBS = frozenset({"add", "create", "init", "invite"})
-"""These verbs take a new name, so existing names are not offered."""
+"""The subcommands that take a new name, for which existing names are not offered as completions."""
 
 
 def kinds_of(verb: str, parameter: str) -> tuple[str, ...]:

@@ -28,10 +28,10 @@ _log = structlog.get_logger("dwd.node")
 
 
 def recording_disk(settings: Settings, directory: Path, *, ignoring: Sequence[Path] = ()) -> Disk:
-    """Returns a disk that logs unsynced writes to the data directory and devices. The log goes to `directory`, which
-    must be empty at first, and outside them.
+    """Returns a disk that keeps an undo log of the unsynced writes to the data directory and the devices.
 
-    Syncs at or below `ignoring` are ignored, as by a disk that lies.
+    The log is stored in `directory`, which must start empty and lie outside the recorded directories. Syncs of paths at
+    or below `ignoring` have no effect, as on a disk that falsely confirms them.
     """
     roots = [settings.node.data_dir, *(device.path for device in settings.devices)]
     undo = UndoLog(directory, roots, ignoring=ignoring)
