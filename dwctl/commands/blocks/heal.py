@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 app = typer.Typer(no_args_is_help=True)
 
 BLOCK_CHARS = 32
-"""The length of a full block ID. A shorter ID is treated as a prefix of a deferred block's ID."""
+"""The length of a full block ID. A shorter ID is matched as a prefix against the blocks whose repair is deferred."""
 
 
 @app.command(epilog="Example: dwctl heal status --watch")

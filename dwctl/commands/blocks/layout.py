@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 app = typer.Typer(no_args_is_help=True)
 PLAN_SECONDS = 300.0
-"""Planning for a thousand nodes with ten devices each takes minutes."""
+"""The timeout for planning or applying a layout. Planning for 1,000 nodes with ten devices each takes minutes."""
 HASH_CHARACTERS_MIN = 8
 _ADDED = re.compile(
     r"(?P<name>[^@:/]+)(@(?P<zone>[^:/]*)(/(?P<rack>[^:]*))?)?(:(?P<weight>[0-9]+)(x(?P<devices>[0-9]+))?)?"

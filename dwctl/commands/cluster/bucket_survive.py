@@ -1,4 +1,4 @@
-"""dwctl bucket survive: sets the survival goal of a bucket, and shows whether it is kept."""
+"""dwctl bucket survive: sets the survival goal of a bucket, and shows whether it is met."""
 
 from __future__ import annotations
 

@@ -25,7 +25,7 @@ SUBJECTS_NAMED_MAX = 12
 EXAMPLE = "Example: dwctl events --since 2h; dwctl events --node n3 --follow; dwctl events e142"
 LATEST_DEFAULT = 50
 LIMIT_MAX = 300_000
-"""The event history never holds more than this."""
+"""The largest allowed --limit. The event history never holds more events than this."""
 PAGE_MAX = 1_000
 _WHAT = Column(name="what", folded_chars=40)
 STALE = "the control group has no reachable leader: this is one node's copy, and newer events may exist"
@@ -100,7 +100,7 @@ def _describe(event: events_pb2.Event) -> str:
 
 
 def _fetch_latest(client: Client, filters: dict[str, Any], limit: int) -> events_pb2.ListEventsReply:
-    """Returns the last `limit` matching events as one page. Its `newest` is the cursor for following."""
+    """Returns the last `limit` matching events as one page. --follow continues after the page's `newest` event."""
     pages: list[events_pb2.ListEventsReply] = []
     count = 0
     while not pages or (pages[-1].more and count < limit):

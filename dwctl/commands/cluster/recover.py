@@ -29,7 +29,7 @@ APPLY_SECONDS = 900.0
 PLAN_SECONDS = 30.0
 """The timeout for planning, which allows for a short wait on each lost node."""
 PLACES_MAX = 64
-"""The maximum number of addresses that a node accepts."""
+"""The maximum number of node addresses that a recovery request may contain."""
 
 
 AtOption = Annotated[
