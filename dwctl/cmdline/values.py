@@ -177,6 +177,7 @@ def compression_name(level: int) -> str:
 
 
 def _cache(cluster: ClusterContext, kinds: Sequence[str]) -> Path:
+    """Returns the path of the completion cache for this cluster and these kinds, creating its directory."""
     folder = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "dwctl"
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     return folder / f"{hashlib.sha256(bytes(cluster.path.resolve())).hexdigest()[:16]}-{'-'.join(kinds)}.json"

@@ -153,14 +153,14 @@ def show(sink: Output, context: ContextOption = None) -> None:
 def warn_of_override() -> None:
     """Warns if the current context is overridden.
 
-    The warning goes to stderr in every output format, because a script would change the wrong cluster too.
+    The warning goes to stderr even with machine-readable output, because scripts can also change the wrong cluster.
     """
     if warning := contexts.describe_override():
         Output().note(warning)
 
 
 def log_in(addresses: Sequence[str], authority: Path, word: str, folder: Path) -> WhoAmIReply:
-    """Writes a context into `folder` once the cluster has accepted the token. Raises DwError."""
+    """Checks the token secret `word` with the cluster, and then saves a context in `folder`. Raises DwError."""
     if (folder / "cluster.json").exists() and read_cluster(folder / "cluster.json").token is None:
         raise AlreadyExists(
             "context.exists", f"{folder} already contains an operator context", hint="pass a new directory to --out"

@@ -95,7 +95,10 @@ def autopilot(client: Client, sink: Output) -> None:
 
 
 def _drawn(domains: Sequence[topology_pb2.FailureDomain]) -> list[str]:
-    """Returns labels with tree branches. Works from the last row up, because a branch depends on later siblings."""
+    """Returns each domain's label, prefixed with the lines that draw the tree.
+
+    It works from the last row up, because a row's lines depend on whether siblings follow.
+    """
     labels: list[str] = []
     follows: set[int] = set()
     for domain in reversed(domains):

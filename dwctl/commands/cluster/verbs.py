@@ -30,7 +30,7 @@ app.add_typer(tier.app)
 
 EXAMPLE = "Example: dwctl status --watch"
 CHECK_EXITS = {"healthy": Exit.DONE, "degraded": Exit.FAILED, "unavailable": Exit.UNAVAILABLE}
-"""The exit codes of `status --check`. Where no node answers dwctl exits as UNAVAILABLE anyway."""
+"""The exit code of `status --check` for each health state. dwctl also exits with UNAVAILABLE if no node responds."""
 
 
 @app.command(epilog="Example: dwctl cluster status --watch")

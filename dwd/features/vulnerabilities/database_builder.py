@@ -90,6 +90,7 @@ def _read_dump(dump: Path, now_unix_ms: int) -> tuple[list[Advisory], int]:
 
 
 def _files(dump: Path) -> Iterator[tuple[str, bytes]]:
+    """Yields the name and content of each record file in the dump, which is a directory or a ZIP archive."""
     if portable.is_dir(dump):
         for path in sorted(dump.rglob("*")):
             if path.suffix in _SUFFIXES and not any(part.startswith(".") for part in path.relative_to(dump).parts):

@@ -51,6 +51,7 @@ def load_ignore_file(path: Path | None, now_unix_ms: int) -> tuple[Ignore, ...]:
 
 
 def _consult(source: Offline, components: Sequence[Component], now_unix_ms: int) -> AdvisorySet:
+    """Looks up the components in the offline database. An unusable database marks the result as incomplete."""
     if not source.public_key:
         return AdvisorySet(
             doubts=(f"the database {source.path} was not used: no public key was specified to verify it",)

@@ -1,4 +1,4 @@
-"""dwctl alert outbox: the messages that wait for their channels, and the dead letters."""
+"""dwctl alert outbox: manages notifications that are still pending or could not be delivered (dead letters)."""
 
 from __future__ import annotations
 

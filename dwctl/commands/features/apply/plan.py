@@ -1,4 +1,4 @@
-"""The options and the plan that `dwctl diff` and `dwctl apply` share."""
+"""Defines the options and the plan formatting that `dwctl diff` and `dwctl apply` share."""
 
 from __future__ import annotations
 
