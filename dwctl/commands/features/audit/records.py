@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import audit_pb2
 
 LIMIT_MAX = 100_000
-"""Larger queries should use `export`, which streams the records."""
+"""The most records that one query may show. For more, use `dwctl audit export`, which streams them."""
 STALE = "the audit log has no quorum: newer records may exist"
 NO_CALLER = (
     "callers have the form user/ann or operator/ann; to search by person, pass --credential with one of their "
@@ -127,7 +127,10 @@ def _build_table(records: Iterable[audit_pb2.AuditRecord]) -> Table:
 
 
 def _format_row(record: audit_pb2.AuditRecord) -> tuple[str, ...]:
-    """Returns a row that fits 80 columns. The outcome has no column, and is shown first if it is unusual."""
+    """Returns a record's table row, designed for a terminal of 80 characters.
+
+    To save a column, an outcome other than "ok" is put before the action.
+    """
     target = "/".join(filter(None, (record.bucket, record.target)))
     what = " ".join(
         filter(
