@@ -201,10 +201,9 @@ def dismiss(client: Client, sink: Output, name: ProposalArgument) -> None:
 def _confirm_and_enforce(
     client: Client, sink: Output, change: classes_pb2.ClassifyRequest, *, enforce: bool, yes: bool
 ) -> Iterator[None]:
-    """Wraps a block that assigns a data class.
+    """Asks for all confirmations, and then runs the `with` block, which assigns a data class.
 
-    Asks for all confirmations before the block. With `enforce`, enables the class's compliance framework, if it has
-    one, after the block.
+    With `enforce`, it afterwards enables the class's compliance framework, if the class has one.
     """
     _confirm_change(client, yes=yes, classify=change)
     framework = FRAMEWORKS.get(change.label.data_class.lower())

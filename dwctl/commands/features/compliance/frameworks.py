@@ -129,7 +129,10 @@ def _describe_plan(plan: pb.FrameworkPlan) -> Iterator[str]:
 
 
 def _print_checks(sink: Output, reply: pb.ComplianceStatus, *first: str, proofs: bool = False) -> None:
-    """Prints the checks, worst first. Reasons and proofs follow the table, because they are too long for a cell."""
+    """Prints a table of the checks, worst first.
+
+    Failure reasons and self-test results are printed below the table, because they are too long for a cell.
+    """
     checks = sorted(reply.checks, key=lambda result: _SEVERITY_RANKS.get(result.state, 0), reverse=True)
     sink.table(_build_table(checks), as_document(reply))
     several = len({(result.framework, result.bucket) for result in checks}) > 1
