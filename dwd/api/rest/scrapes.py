@@ -1,10 +1,11 @@
 """Serves /metrics to unauthenticated clients, which may scrape very often or read very slowly.
 
-Invariants:
-* only one rendering runs at a time, and all requests that arrived before it began share its text;
-* at most SENT_MAX texts are held for readers. One more cuts off the readers of the oldest, so a scrape that never ends
-  neither fills the memory nor keeps Prometheus out;
-* other machines learn no names of buckets, unless the settings allow it.
+Only one rendering runs at a time, and all requests that arrived before it began share its text.
+
+At most SENT_MAX renderings are kept for slow clients. Beyond that, the responses that use the oldest rendering are
+aborted. An endless scrape therefore neither fills the memory nor blocks Prometheus.
+
+Bucket names are hidden from clients on other machines, unless the settings allow them.
 """
 
 from __future__ import annotations
@@ -26,7 +27,10 @@ SENT_MAX = 4
 
 @dataclass(slots=True, eq=False)
 class _Rendering:
-    """One rendering of the metrics, with its sequence `number`. `pieces` is emptied to cut off its readers."""
+    """The text of all metrics, rendered once and shared by several responses.
+
+    `number` is its sequence number. Emptying `pieces` aborts the responses that are still sending it.
+    """
 
     number: int
     pieces: list[bytes]
@@ -45,6 +49,7 @@ class Scrapes:
         self._sent: list[_Rendering] = []
 
     async def answer(self, exchange: Exchange) -> Reply:
+        """Serves a /metrics request in the format and encoding that the client accepts."""
         accepted = _parse_weights(exchange.head.headers.get("accept", ""))
         plain = accepted.get("text/plain", accepted.get("*/*", 0.0))
         openmetrics = accepted.get("application/openmetrics-text", 0.0)

@@ -69,7 +69,7 @@ _CLASSES: Classes = {
 class RestServer:
     """The REST API's HTTP listener. `start` and `stop` are called once each, on the same event loop.
 
-    It starts with `probes` alone. The first request for another path awaits `load`, which returns all endpoints.
+    At first it serves only `probes`. The first request for any other path calls `load` to get all endpoints.
     """
 
     def __init__(
@@ -105,7 +105,7 @@ class RestServer:
         self.meter = meter or SloMeter()
         """Counts the requests for blobs against the SLOs."""
         self.admission: Callable[[], Admission] = lambda: Admission.OPEN
-        """Returns whether the node admits clients, which a failover changes. Operators are always served."""
+        """Returns whether the node accepts client requests. A failover changes this. Operators are always served."""
         self.clients: set[str] = set()
         """The ids of the requests for blobs that are in progress."""
         self.mounts: dict[str, Mount] = {}
@@ -295,7 +295,7 @@ class RestServer:
         )
 
     def _is_local(self, sender: Sender, host: str) -> bool:
-        """Returns whether the client is on this machine. Proxies and foreign host names (DNS rebinding) never count."""
+        """Returns whether the client is local. A proxy, or a non-loopback Host (DNS rebinding), makes this false."""
         name = host_name(host)
         is_proxied = self._options.tls_proxy or self._options.tcp_proxies
         return not is_proxied and is_loopback(sender.address) and (name == "localhost" or is_loopback(name))
@@ -391,9 +391,10 @@ def _build_overload_error() -> Busy:
 
 
 def _is_tunnel(request: web.BaseRequest, sender: Sender, host: str) -> bool:
-    """Returns whether a tunnel leads from the browser's localhost to this machine's own network address.
+    """Returns whether the request came through a tunnel, such as a forwarded port.
 
-    Address translation can give a remote client that source address too, but its browser does not ask for localhost.
+    Such a request names localhost as its host, and its source is this machine's own network address. Address
+    translation can give a remote client the same source address, but that client's browser does not ask for localhost.
     """
     own = request.get_extra_info("sockname")
     return isinstance(own, tuple) and own[0] == sender.address and host_name(host) == "localhost"

@@ -1,4 +1,4 @@
-"""The arguments of node jobs, and the details that their steps use."""
+"""Validates the arguments of node jobs, and encodes the data that a job's plan passes to its steps."""
 
 from __future__ import annotations
 

@@ -45,12 +45,18 @@ from dwd.runtime.turns import run_in_steps
 _WORDS = re.compile(r"[A-Z][a-z]*")
 ITEMS_A_PIECE = 50
 BODY_BYTES_MAX = DOCUMENT_BYTES_MAX * 4 // 3 + 64 * KIB
-"""Sized for the largest request, which carries a base64 document to be checked against a bucket's rules."""
+"""The size limit of a request body.
+
+It fits the largest request, which carries a base64 document to be checked against a bucket's rules.
+"""
 _BOOLEANS = {"true": True, "false": False}
 
 
 def admin_endpoints(invoker: AdminInvoker) -> tuple[Endpoint, ...]:
-    """Returns an endpoint for each method that has a path. It imports the messages of all services."""
+    """Returns an endpoint for each admin API method that has an HTTP path.
+
+    Calling this function imports the protobuf messages of all services.
+    """
     offered = [
         method
         for service in sorted(SERVICES)
@@ -80,7 +86,10 @@ def admin_tags() -> dict[str, str]:
 
 
 def encode_json_message(message: Message) -> Work[bytes]:
-    """Encodes the message as JSON in the format of `dwd.base.documents`, yielding periodically in long lists."""
+    """Encodes the message as JSON in the format of `dwd.base.documents`.
+
+    The generator pauses periodically within long lists, so that other tasks can run.
+    """
     fields = []
     for field in message.DESCRIPTOR.fields:
         if field.is_repeated and field.message_type is not None and not field.message_type.GetOptions().map_entry:
@@ -143,7 +152,7 @@ def _flatten_fields(fields: Iterable[Any], prefix: str = "") -> Iterator[tuple[s
 
 
 def _get_http_rule(method: MethodDescriptor) -> Any:
-    """Returns the method's HTTP annotation, which has no URL pattern if only nodes and dwctl call the method."""
+    """Returns the method's HTTP annotation. Methods that only nodes and dwctl call have no URL pattern in it."""
     return method.GetOptions().Extensions[annotations_pb2.http]
 
 

@@ -31,7 +31,10 @@ LISTED_MAX = 12
 
 @frozen
 class Arrival:
-    """The data that a remaining device will receive. `free` is its free space now, or None if unknown."""
+    """The data that a remaining device will receive.
+
+    `takes` is the number of bytes. `free` is the device's current free space, or None if unknown.
+    """
 
     device: DeviceId
     node: NodeId
@@ -47,8 +50,10 @@ class Arrival:
 class Departure:
     """The predicted effects of a node leaving the cluster.
 
-    The operator confirms `lines`, which are stable between calls. `estimates` change with client writes. `refusals` and
-    `shortages` may be overridden, but `blockers` may not. `shortages` describe missing space, and their numbers change.
+    `lines` is the plan that the operator confirms, and is stable between calls. `estimates` change as clients write.
+
+    `refusals`, `shortages` and `blockers` are reasons to reject the departure. `--force` overrides the first two, but
+    not `blockers`. `shortages` report missing space, with numbers that change between calls.
     """
 
     lines: tuple[str, ...]

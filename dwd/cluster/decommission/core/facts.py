@@ -75,7 +75,7 @@ class Facts:
     held_blocks: int
     held_bytes: int
     goals: Mapping[Policy, str] = field(default_factory=dict)
-    """The policies that have a survival goal, each with one of its buckets."""
+    """Maps each policy that has a survival goal to the name of one bucket that uses the policy."""
 
     def name_of(self, node: NodeId) -> str:
         return node_name(self.topology, node)

@@ -18,7 +18,7 @@ from dwd.meta.core.membership import LOSSES_DEFAULT, compute_target_members, fin
 class GroupChange:
     """The effect of a node's departure on one of its groups.
 
-    `survived_*` is how many working voters may fail. It is negative if they are already fewer than a quorum.
+    `survived_*` is how many more voters may fail. It is negative if too few voters work to form a quorum.
     """
 
     group: GroupId
@@ -52,8 +52,8 @@ def _with_standing(topology: Topology, node: NodeId, standing: NodeStanding) -> 
 def _predict_change(facts: Facts, present: Topology, drained: Topology, group: GroupFacts, node: NodeId) -> GroupChange:
     """Predicts how draining `node` changes one group.
 
-    A membership change may already be in progress. The tolerance before the drain is therefore the higher of the
-    current voters' and the target voters'.
+    A membership change may already be in progress. The fault tolerance before the drain is therefore computed for both
+    the current and the target voters, and the higher value is used.
     """
     before = group.voters
     ideal = frozenset(compute_target_members(present, group.group, group.configuration).voting_nodes)
