@@ -2,7 +2,7 @@
 undraining returns it to service. The drain has two steps:
 
     stop giving it anything new   marks it as draining, so new layouts exclude it
-    move its data                 until no row places anything there
+    move its data                 waits until no block has a fragment on the device
 """
 
 from __future__ import annotations
@@ -118,7 +118,10 @@ class DeviceDrainKind:
         return (message,)
 
     async def _goals(self, device: DeviceId, *, force: bool) -> tuple[str, ...]:
-        """Checks that no survival goal needs the device. Otherwise raises SafetyRefused, or warns under `force`."""
+        """Checks that all survival goals are still met without the device.
+
+        If they are not, raises SafetyRefused, or returns warnings if `force` is set.
+        """
         survey, present = self._survey, self._survey.layout()
         goals = {policy: bucket for policy, bucket in survey.policies().items() if policy.goal is not Goal.NONE}
         if present is None or not goals:
@@ -151,10 +154,10 @@ class DeviceDrainKind:
             raise Conflict("device.taken_back", f"{name} was undrained while the job was running")
 
     async def _remove_from_layout(self, job: RunningJob, device: DeviceId) -> None:
-        """Applies a layout without the device if layouts are manual. Otherwise the layout worker does it.
+        """Applies a layout without the device, if operators manage layouts manually.
 
-        This runs at each poll, since operators may apply a layout that includes the device, or switch to manual
-        layouts.
+        With automatic layouts, the layout worker does this instead. The job calls this at each poll, because an
+        operator may apply a layout that includes the device, or switch to manual layouts.
         """
         survey = self._survey
         present = survey.layout()
@@ -256,7 +259,7 @@ async def count_remaining_data(survey: Survey, device: DeviceId) -> Remaining:
 
 
 async def read_device_row(survey: Survey, device: DeviceId) -> DeviceRow | None:
-    """Reads the current row from the control group."""
+    """Reads the device's current row from the control group."""
     deadline = survey.clock.monotonic() + READ_SECONDS
     return (await survey.meta.read(GetTopology(), deadline=deadline)).device(device)
 

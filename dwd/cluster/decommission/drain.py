@@ -1,10 +1,10 @@
 """The jobs "node.drain" and "node.undrain". A drain moves all voters and data off a node, which keeps serving clients.
 An undrain reverses that. The drain has these steps:
 
-    stop giving it anything new   state DRAINING: no vote, no place in new layouts
-    move its replicas             until no group has a member there
-    move its data                 until no row places anything there
-    note that it is drained       state DRAINED: it may be removed, or taken back
+    stop giving it anything new   marks it DRAINING, which excludes it from voting and from new layouts
+    move its replicas             waits until its Raft replicas have moved to other nodes
+    move its data                 waits until no block has a fragment on the node
+    note that it is drained       marks it DRAINED, after which it can be removed or undrained
 """
 
 from __future__ import annotations
@@ -145,5 +145,5 @@ class UndrainKind:
         job.conclude(f"{details.name} is active; data will move to it according to the layout")
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Cancelling undoes nothing, and leaves nothing half done."""
+        """Does nothing on cancellation, because an undrain leaves no partial work to undo."""
         del job

@@ -132,6 +132,6 @@ class Survey:
 
 
 def policies_in_use(view: ControlView) -> dict[Policy, str]:
-    """Returns each policy that buckets have, with the first bucket that has it."""
+    """Maps each policy in use to the name of the first bucket that uses it."""
     topology = view.topology()
     return {policy_of(row, topology): row.name for row in reversed(view.buckets())}

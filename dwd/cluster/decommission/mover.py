@@ -1,4 +1,4 @@
-"""The steps in which a node job waits for votes and data to move, and reports progress and obstacles.
+"""Shared steps of node jobs. They wait for Raft replicas and data to leave a node, and report progress and blockers.
 
 Each group's leader moves its members (`meta.membership`), and shard leaders move the data. The control group's leader
 changes the layout (`blocks.layout`). If operators manage layouts, the job changes the layout itself.
@@ -31,9 +31,9 @@ POLL_SECONDS = 1.0
 POLL_SHARE = 5.0
 """The pause after a slow poll, as a multiple of that poll's duration."""
 STALL_SECONDS = 10.0
-"""After this long without progress, the job reports the obstacle."""
+"""How long data may fail to move before the job reports what blocks it."""
 ABANDON_SECONDS = 120.0
-"""A forced job gives up on blocks that could not be rebuilt for this long."""
+"""How long a forced job waits without progress before it abandons the blocks that are not rebuilt."""
 READ_SECONDS = 10.0
 GROUPS_NAMED_MAX = 4
 
@@ -62,10 +62,10 @@ class Mover:
         await job.control(SetNodeStanding(node=node, standing=standing))
 
     async def start_draining(self, job: RunningJob, details: Details) -> None:
-        """Marks the node as draining, then repeats the safety check on a state that includes the mark.
+        """Marks the node as draining, and then repeats the safety check.
 
-        If two nodes start to leave at once, the later check thus sees both. Raises SafetyRefused after reactivating the
-        node.
+        The check runs after the mark is visible. If two nodes start to leave at once, the later check therefore sees
+        both. If the check fails, this reactivates the node and raises SafetyRefused.
         """
         node = details.node_id
         row = await self.read_node(node)
@@ -91,7 +91,8 @@ class Mover:
     async def move_votes(self, job: RunningJob, node: NodeId, *, name: str, everything: bool = False) -> None:
         """Waits until no Raft group has a member on the node.
 
-        The node's non-voting control group replica may stay, since every node has one, unless `everything` is set.
+        Every node has a replica of the control group, so a learner of that group may stay. With `everything`, this
+        waits for that learner's removal too.
         """
         while True:
             groups = await self._survey.fleet.groups()
@@ -163,7 +164,7 @@ class Mover:
             await job.wait(max(POLL_SECONDS, POLL_SHARE * (now - before)))
 
     def _is_in_layout(self, node: NodeId) -> bool:
-        """Returns whether the newest layout still names devices of the node: then new blocks would still go there."""
+        """Returns whether the newest layout includes devices of the node, so that new blocks could still go there."""
         layout = self._survey.layout()
         return layout is not None and any(device.node == node for device in layout.devices)
 
@@ -198,7 +199,11 @@ class Mover:
 
 
 def describe_repair_blocker(takers: int) -> str:
-    """Explains why data is stuck when `takers` other devices accept data. No two copies may share a device."""
+    """Returns the message that explains why a drain makes no progress.
+
+    `takers` is the number of other devices that accept data. It matters because no two copies of a block may share a
+    device.
+    """
     blocker = "block repair: see `dwctl heal status`"
     if takers >= COPIES_MAX:
         return blocker

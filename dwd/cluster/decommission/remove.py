@@ -1,10 +1,10 @@
 """The job "node.remove", which removes a drained or permanently failed node. It has these steps:
 
-    give up its devices    drained: RETIRED; dead: LOST, so that what they held is rebuilt at once
-    move its replicas      until no group has a voter there
-    rebuild its data       until no row places anything there (of a drained node nothing does)
-    remove it              its rows go; its certificate is refused from now on, its id never comes back
-    forget its replicas    until no group has any member there
+    give up its devices    marks them RETIRED if drained, or LOST if dead, which starts the rebuild at once
+    move its replicas      waits until no group has a voter on the node
+    rebuild its data       waits until no block has a fragment on the node; a drained node has none
+    remove it              deletes its rows; its certificate is then rejected, and its id is never reused
+    forget its replicas    waits until no group has any member on the node
 
 If forced, a running node with data is treated as dead, and blocks that nothing can rebuild are given up.
 """

@@ -1,12 +1,12 @@
 """The job "node.replace", which moves an old node's data to a new node and removes the old one. Its steps are:
 
-stop giving it anything new   state DRAINING; a dead node's devices become LOST
-give its places away          a layout in which the new node's devices take the old ones' slots, if they
+stop giving it anything new   marks the old node DRAINING; a dead node's devices become LOST
+give its places away          applies a layout in which the new node's devices take the old ones' slots, if they
                               have no slots yet, so that nothing else moves
-move its replicas             until no group has a voter there
-move its data                 from the old node, or rebuilt when it is dead
-remove it                     as "node.remove" does
-forget its replicas
+move its replicas             waits until no group has a voter on the old node
+move its data                 waits until the data has moved, or is rebuilt if the old node is dead
+remove it                     removes the old node, as "node.remove" does
+forget its replicas           waits until no group has any member on the old node
 """
 
 from __future__ import annotations
@@ -123,4 +123,5 @@ class ReplaceKind:
         job.conclude(f"{details.name} was replaced and removed")
 
     async def cancelled(self, job: RunningJob) -> None:
+        """Handles cancellation by reactivating the old node, if it has usable devices left."""
         await reactivate_node(job, self._mover, decode_details(job.plan))

@@ -91,8 +91,9 @@ class ScrubKind:
             await job.wait(POLL_SECONDS)
 
     def _find_older_scrub(self, job: RunningJob, wanted: Mapping[DeviceId, NodeId]) -> JobId | None:
-        """Finds an older scrub of any of the devices. A device keeps only one request, so two concurrent scrubs would
-        restart each other forever.
+        """Returns an older scrub job that covers any of the devices and is not paused, or None.
+
+        A device remembers only one scrub request, so two concurrent jobs would restart each other forever.
         """
         for row in self._meta.view.live_jobs():
             is_older = row.kind == self.name and row.job < job.id and row.state is not JobState.PAUSED
@@ -122,6 +123,7 @@ class ScrubKind:
             job.conclude(_summarize(_select_started(progress, wanted, order), len(wanted)))
 
     async def cancelled(self, job: RunningJob) -> None:
+        """Handles cancellation by withdrawing the scrub request from each node that responds."""
         for node in set(_decode_devices(job.plan).values()):
             try:
                 await self._fleet.order_scrub(node, f"job-{job.id}", (), full_speed=False, cancel=True)

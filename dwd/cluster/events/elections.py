@@ -1,7 +1,8 @@
-"""Reports the elections that this node won: one event for all groups that it took over from the same node.
+"""Reports the elections that this node won. All groups taken over from the same node share one event.
 
-A new leader is elected before the control group marks the old one down. So an election is reported only once the former
-leader is either marked down or heard from. That puts the cause before its effect.
+A new leader is elected before the control group marks the old leader down. The event therefore waits until the old
+leader is marked down or responds again. This way, the event log shows a node's failure before the elections that it
+caused.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
 from dwd.raft.host.leadership import NO_NODE, Election
 
 GATHER_SECONDS = 3.0
-"""Elections within this period are combined into one event."""
+"""The period within which elections are combined into one event."""
 PATIENCE_SECONDS = 12.0
 """The longest delay of an event. A new control leader marks an unresponsive node down well before this."""
 HEARD_SECONDS = 1.5

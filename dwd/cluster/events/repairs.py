@@ -1,7 +1,7 @@
-"""Reports repairs in bulk: one event when a run of them has begun, and one when it is over.
+"""Reports a series of block repairs (a run) as two events, one at its start and one at its end.
 
-A run is over once nothing was repaired and nothing waited for QUIET_SECONDS. Runs of fewer than BULK_BLOCKS are left to
-the repair log (`dwctl heal list`), which knows every single block.
+A run ends when the repair queue is empty and no block was repaired for QUIET_SECONDS. A run of fewer than BULK_BLOCKS
+blocks produces no events. It appears only in the repair log (`dwctl heal list`), which lists every block.
 """
 
 from __future__ import annotations

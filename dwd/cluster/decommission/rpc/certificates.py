@@ -1,4 +1,7 @@
-"""Fetches each node's certificate issuer and trusted CAs over gRPC, so that a CA rotation can wait for them."""
+"""Fetches each node's certificate issuer and trusted CAs over gRPC.
+
+A CA rotation uses this to wait until the nodes have switched.
+"""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ GROUPS_SECONDS = 10.0
 NODE_SECONDS = 3.0
 ASKED_AT_ONCE = 16
 SOUND = frozenset({"leader", "replicate", "probe", "snapshot"})
-"""States of members whose replica answers and is not broken."""
+"""The states in which a Raft member counts as working: its replica responds and is not broken."""
 
 
 class GrpcFleet:
@@ -36,11 +36,14 @@ class GrpcFleet:
         return tuple(_decode_group(group) for group in reply.groups)
 
     async def troubles(self) -> tuple[str, ...]:
+        """Fetches the reasons why the cluster is unhealthy. Returns none if it is healthy."""
         stub = admin_pb2_grpc.AdminStub(self._channels.to(self._node))
         reply = await call(stub.ClusterStatus, admin_pb2.ClusterStatusRequest(), seconds=GROUPS_SECONDS, mutation=False)
         return () if reply.health == "healthy" else tuple(reply.reasons)
 
     async def spaces(self) -> Mapping[DeviceId, Space]:
+        """Fetches the free, used and total space of the devices on all nodes that respond."""
+
         async def fetch_status(node: NodeId) -> admin_pb2.NodeStatusReply:
             stub = admin_pb2_grpc.AdminStub(self._channels.to(node))
             return await call(stub.NodeStatus, admin_pb2.NodeStatusRequest(), seconds=NODE_SECONDS, mutation=False)
