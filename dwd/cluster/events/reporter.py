@@ -1,7 +1,7 @@
 """Sends this node's events to the control group, one at a time.
 
 Invariant: all nodes together send the control group about EVENTS_PER_SECOND events at most, whatever happens to them.
-Meanwhile each source aggregates its observations, in memory bounded by the number of groups.
+Between sends, each source aggregates its observations. Its memory use is bounded by the number of groups.
 
 Hazard: what a node has not sent yet is lost when it stops.
 """
@@ -74,7 +74,7 @@ class Start:
         self._reported = False
 
     def look(self, now: float) -> None:
-        """Does nothing, since the event is due at once."""
+        """Does nothing, because this source has no observations to collect."""
 
     def take(self, now: float, topology: Topology) -> RecordEvent | None:  # noqa: ARG002 - it is due at once
         row = None if self._reported else topology.node(self._node)

@@ -16,12 +16,18 @@ from dwd.meta.core.control.queries import GetTopology, Topology
 from dwd.meta.jobs.kinds import RunningJob
 
 CHECK = "check again"
-"""The first step of every failover job, since the cluster may have changed after planning."""
+"""The name of the first step of every failover job.
+
+That step repeats the checks, since the cluster may have changed after planning.
+"""
 
 
 class Traffic(Protocol):
     async def requests_left(self, node: NodeId) -> int | None:
-        """Returns the node's number of active requests, or None while it accepts new ones. Raises RPC errors."""
+        """Returns how many requests the node is still serving, or None if it still accepts new requests.
+
+        Raises RPC errors.
+        """
         ...
 
 
@@ -50,6 +56,9 @@ class LocalContext:
         return await survey.meta.read(GetTopology(), deadline=survey.clock.monotonic() + READ_SECONDS)
 
     async def withdraw_absences(self, job: RunningJob, kind: AbsenceKind, which: Callable[[Absence], bool]) -> None:
-        """Removes the records of this `kind` that mark nodes as out of service, if they match `which`."""
+        """Deletes the absences of this `kind` for which `which` returns true.
+
+        An absence is a record that marks a node as out of service.
+        """
         for absence in filter(which, list_absences(await self.read_fresh_topology(), kind).values()):
             await job.control(absence.removal_command())

@@ -1,12 +1,12 @@
 """The jobs "failover.node" and "failover.zone", which prepare nodes for shutdown or return them to service.
 
-    check again                 the pre-flight once more, now that it is this job's turn
-    leave the load balancers    not ready, last to stand in elections; connections end after their next answer
-    hand over what it leads     until it leads nothing
-    stop client traffic         after the drain time requests are refused; those in progress are waited for
-    verify                      the pre-flight a last time: only then may it be switched off
+    check again                 repeats the safety checks, now that no older failover is running
+    leave the load balancers    the nodes report not ready, campaign last, and close connections after a response
+    hand over what it leads     transfers leaderships until the nodes lead no group
+    stop client traffic         refuses new requests after the drain time, and waits for those in progress
+    verify                      runs the safety checks a last time; only then may the nodes be shut down
 
-The nodes keep their votes and their data throughout, so nothing is copied. Cancelling takes them back.
+The nodes keep their votes and their data throughout, so nothing is copied. Canceling returns them to service.
 """
 
 from __future__ import annotations
@@ -164,7 +164,9 @@ class DomainFailover:
         await self._parts.history.begin(job, row, manner=manner, subject=details.subject)
 
     async def _require_zone_failed_over(self, zone: str) -> None:
-        """Raises Conflict if a node joined the zone after planning. The safety checks assumed that such a node stays
+        """Checks that every node in the zone is failed over.
+
+        Raises Conflict if a node joined the zone after planning, because the safety checks assumed that this node stays
         up.
         """
         topology = await self._parts.read_fresh_topology()
@@ -189,7 +191,7 @@ class DomainFailover:
             await job.wait(POLL_SECONDS)
 
     async def _list_busy_nodes(self, details: Details) -> list[str]:
-        """Returns the nodes that are up and have not said that their last client is gone."""
+        """Returns the names of the failed-over nodes that are up and may still be serving requests."""
         going = frozenset(details.nodes)
         rows = (row for row in self._survey.meta.view.topology().nodes if row.node in going)
         up = {row.node: row.name for row in rows if row.liveness is Liveness.UP}

@@ -1,7 +1,7 @@
 """Records the failovers inside this region, and ensures that only one runs at a time.
 
-Invariant: of two failovers that were started at once, the one with the higher id ends before it changes anything. Ids
-are indexes in the control log, so both agree on which that is.
+Invariant: if two failover jobs start at once, the job with the higher id fails before it changes anything. Job ids are
+indexes in the control log, so both jobs agree on their order.
 """
 
 from __future__ import annotations

@@ -1,9 +1,11 @@
-"""Hands leaderships over for a job, and measures what that costs clients.
+"""Transfers Raft leaderships for a failover job, and measures how long each group is interrupted.
 
-The interruption of a group runs from just before its leader is asked until the group has answered a linearizable read,
-which a new leader does only after its first commit. That is an upper bound: requests wait meanwhile, and none fails.
+The measurement starts just before the transfer is requested, and ends when the group answers a linearizable read. A new
+leader answers only after its first commit. The result is an upper bound. Client requests wait during that time, but do
+not fail.
 
-Hazard: a handover carries no lease. A late request from a former job runner just moves a leadership again.
+Hazard: a transfer is not fenced by the job's lease. A late request from a former job runner can move a leadership
+again, but does no other harm.
 """
 
 from __future__ import annotations
@@ -33,7 +35,7 @@ AT_ONCE = 8
 HAND_OVER_SECONDS = 5.0
 POLL_SECONDS = 1.0
 TRIES_MAX = 5
-"""After this many consecutive failed rounds, optional transfers are left to the balancer."""
+"""The number of consecutive failed rounds after which optional transfers are left to the balancer."""
 _NO_BUCKET = "-"
 
 _log = structlog.get_logger("dwd.failover")
@@ -50,7 +52,7 @@ class LeaderHandover:
         return eligible_nodes(self._meta.view.topology())
 
     def get_preferred_nodes(self) -> frozenset[NodeId]:
-        """Returns the eligible nodes from which the balancer would not take leaderships away again."""
+        """Returns the eligible nodes that the leader balancer also allows to lead, so it will not undo a transfer."""
         return self.get_eligible_nodes() - barred_from_leading(self._meta.view.topology(), self._clock.unix_ms())
 
     async def transfer_away(self, job: RunningJob, going: Collection[NodeId]) -> None:

@@ -1,7 +1,9 @@
-"""Polls the shards once per window on the control group's leader, and starts the job that `ShardBalancer` chooses.
+"""Runs automatic sharding on the control group's leader.
 
-The budget is charged by compare-and-swap before the job starts. So two leaders never both act, and a leader that dies
-in between only wastes a little of the budget.
+Once per measurement window, the worker polls the shards and starts the job that `ShardBalancer` chooses.
+
+Before the job starts, its keys are charged to the daily budget by compare-and-swap. Two leaders therefore never both
+start a job. If the leader dies between the charge and the start, only some budget is wasted.
 """
 
 from __future__ import annotations
@@ -32,7 +34,7 @@ from dwd.runtime.worker import Progress
 VERSION = 15
 """The first control group version in which all nodes support shard reports and jobs."""
 NOTABLE_SHARE = 0.1
-"""A shard affects leader balancing once its operations per second reach this share of the split limit."""
+"""The load at which a shard starts to affect leader balancing, as a share of the split limit for operations."""
 
 
 class BalancerWorker:

@@ -1,7 +1,8 @@
-"""Releases the claims that keep blocks alive for other shards (`dwd.meta.core.shard.resharding.foreign`).
+"""Releases claims on blocks that no shard uses any more (`dwd.meta.core.shard.resharding.foreign`).
 
-When a shard stops referencing another shard's block, it queries all shards of the bucket. If none uses the block, its
-owner ends the claim. Otherwise a shard that uses it makes the same check later. Every step may be repeated.
+A claim keeps a block alive in the shard that owns it while other shards refer to it. When a shard drops its references
+to such a block, it queries all shards of the bucket. If none uses the block, the owner ends the claim. Otherwise a
+shard that uses the block makes the same check later. Every step may be repeated.
 
 Invariant: the queried shards and the owner come from the same shard map. A shard that has since been split or merged
 rejects the request.
@@ -37,6 +38,7 @@ class ClaimsWorker:
 
     @property
     def quiet_seconds(self) -> float:
+        """How long this worker may sleep while the cluster is idle."""
         if not self._meta.view.topology().shard_map.last_group:
             return UNTIL_CHANGE
         led = filter(self._meta.leads, self._meta.shards())

@@ -17,7 +17,10 @@ MOVES_MAX = 64
 
 
 def eligible_nodes(topology: Topology) -> frozenset[NodeId]:
-    """Returns the nodes that may lead groups. Nodes that recently handed over leadership count, as a last resort."""
+    """Returns the nodes that may lead groups.
+
+    This includes nodes that recently handed over their leaderships, which are used as a last resort.
+    """
     active = (row for row in topology.nodes if row.standing is NodeStanding.ACTIVE and row.liveness is Liveness.UP)
     return frozenset(row.node for row in active).difference(list_absences(topology, AbsenceKind.FAILOVER))
 

@@ -33,11 +33,14 @@ from dwd.meta.core.control.queries import Topology
 SPLITS_LOOKED_AT = 8
 SHARDS_A_NODE_MAX = 64
 REST_WINDOWS = 10
-"""The cooldown of a shard after a job for it was started or refused, so that a failed job is not retried at once."""
-LOOK_AGAIN_WINDOWS = 3
-"""The cooldown, in windows, of a shard that no split would help. It gives other shards a turn.
+"""How many windows a shard is left alone after a job for it was started or refused.
 
-The same cooldown follows a job, while the load that the job caused fades from the averages.
+This keeps a failed job from being retried at once.
+"""
+LOOK_AGAIN_WINDOWS = 3
+"""How many windows a shard is left alone if no split would help it. This gives other shards a turn.
+
+A shard is also left alone this long after a job, so that the job's own load fades from the averages.
 """
 _OWN_HOLDS = frozenset({Hold.SINGLE_KEY, Hold.MOVING_LOAD, Hold.NO_KEYS})
 

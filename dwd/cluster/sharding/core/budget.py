@@ -9,7 +9,10 @@ from dwd.base.frozen import frozen
 from dwd.base.units import DAY_SECONDS, HOUR_MS
 
 KEYS_ALWAYS_ALLOWED = 1_000_000
-"""The minimum daily budget. In a small cluster, a percentage alone would forbid very cheap changes (ADR 0075)."""
+"""The lower bound on the daily budget of moved keys.
+
+In a small cluster, a percentage alone would forbid very cheap changes (ADR 0075).
+"""
 
 
 @frozen
@@ -22,9 +25,9 @@ class Spending:
 
 @frozen
 class ChangeBudget:
-    """The recent automatic shard changes.
+    """A record of the recent automatic shard changes, used to limit further ones.
 
-    `changed_unix_ms` is the time of the last change after which the minimum gap between changes must pass.
+    `changed_unix_ms` is when the current minimum gap between changes began.
     """
 
     changed_unix_ms: int = 0
@@ -38,9 +41,9 @@ class ChangeBudget:
         return max(0.0, gap_seconds - abs(now_ms - self.changed_unix_ms) / 1_000)
 
     def allows(self, keys: int, budget: int, now_ms: int) -> bool:
-        """Returns whether the keys fit the budget.
+        """Returns whether `keys` more keys may move within the daily budget.
 
-        The day's first change is always allowed, or a cluster's only shard could never be split.
+        The first change in 24 hours is always allowed. Otherwise a cluster's only shard could never be split.
         """
         spent = self.count_moved_keys(now_ms)
         return not spent or spent + keys <= budget

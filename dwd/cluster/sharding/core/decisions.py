@@ -1,4 +1,4 @@
-"""A decision about a shard: what was seen, what was considered, and what was chosen."""
+"""Defines the balancer's decision about a shard, with the measurements and reasons behind it."""
 
 from __future__ import annotations
 
