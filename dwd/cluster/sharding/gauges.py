@@ -63,7 +63,10 @@ class Gauges:
         return reports
 
     def _collect(self) -> None:
-        """Takes the meter's counts. A replica is measured only after it is first seen, so log replay does not count."""
+        """Moves the meter's counts into each replica's current window.
+
+        The first counts of a newly seen replica are dropped, so that log replay does not count as load.
+        """
         before, counted, now = self._windows, self._meter.take(), self._clock.monotonic()
         for group in before.keys() & counted.keys():
             before[group].add(counted[group])

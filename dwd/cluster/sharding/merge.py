@@ -23,9 +23,9 @@ from dwd.meta.core.shard.queries import GetCounts
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 
 BLOCKS_MAX = 2 * MERGED_OBJECTS_MAX
-"""The most blocks that two shards may hold to be merged. Each merge limit counts both shards together.
+"""The most blocks that two shards together may hold to be merged. The object limit also applies to their sum.
 
-Requests wait during a merge, and should not wait for seconds.
+The limits keep a merge from taking seconds, because requests wait for it.
 """
 RESTORE_KIND = "backup.restore"
 UNFINISHED_RESTORES = "restore.attempt"

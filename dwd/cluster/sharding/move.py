@@ -1,11 +1,13 @@
-"""The job shard.move: one replica of a shard goes to another node, while the shard serves.
+"""The job "shard.move", which moves one replica of a shard to another node while the shard keeps serving.
 
-The job pins the members that it wants, and the shard's leader takes the steps as it does for any pin
-(`dwd.meta.core.membership`): learner, caught up, joint change, removed. Then the job restores automatic placement.
+The job sets a pin, which is an explicit list of the shard's members. The shard's leader applies it like any pin
+(`dwd.meta.core.membership`). It adds a learner, lets it catch up, changes the voters by joint consensus, and removes
+the old replica. The job then restores automatic placement.
 
-Invariants:
-* the pin is changed only by compare-and-swap, so what an operator pins meanwhile stands, and ends the job;
-* a job that is cancelled, or whose target goes away, puts back the pin that it found.
+Invariant: the job changes the pin only by compare-and-swap. If an operator sets a pin meanwhile, that pin stays and the
+job fails.
+
+Invariant: the previous pin is restored if the job is canceled or its target becomes unavailable.
 """
 
 from __future__ import annotations

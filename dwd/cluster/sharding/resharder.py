@@ -1,12 +1,13 @@
-"""Does each voter's part of a split or merge. It copies the old shards (parents) and, once they are closed, creates
-("founds") the new shards (children).
+"""Carries out a split or merge on each voter.
 
-The job only decides when the first parent closes. All that follows is done here, so keys never wait for a runner.
+The voter copies the old shards (parents). Once they are closed, it creates the new shards (children).
+
+The job only decides when the first parent closes. This worker does the rest, so requests never wait for the job.
 
 Invariants:
-* a child is founded by the replica of its first parent that voted when that closed, under the same id, and only once;
-* the map names a child only after it has committed, so a majority of its voters has its rows by then;
-* a parent is dropped only when the map has its children, and the other voters have had their time to found them.
+* only replicas that were voters of the first parent when it closed create a child, once each, keeping their ids;
+* a child enters the shard map only after its first commit, so a majority of its voters has its rows by then;
+* a parent is dropped only when its children are in the shard map, and the other voters have had time to create them.
 """
 
 from __future__ import annotations
@@ -51,7 +52,7 @@ SWITCHING_SECONDS = 0.02
 WAITING_SECONDS = 1.0
 IDLE_SECONDS = 60.0
 STRAGGLERS_SECONDS = 30.0
-"""A voter that has not created the children this long after the others receives them as snapshots."""
+"""How long a split or merge waits for slow voters to create the children. Later voters receive snapshots."""
 
 _log = structlog.get_logger("dwd.sharding")
 
@@ -82,7 +83,10 @@ class Resharder:
         stragglers_seconds: float = STRAGGLERS_SECONDS,
         before_end: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
-        """`before_end` runs while the parents and the record of the split or merge still exist."""
+        """Creates the worker.
+
+        `before_end` is called just before a split or merge ends, while its record and its parents still exist.
+        """
         self._before_end = before_end
         self._stragglers_seconds = stragglers_seconds
         self._node, self._host, self._databases, self._meta, self._clock = node, host, databases, meta, clock
@@ -103,10 +107,10 @@ class Resharder:
         return WAITING_SECONDS if self._list_running() else IDLE_SECONDS
 
     async def work(self) -> Progress:
-        """Advances each split or merge by one step, and then raises the first failure.
+        """Advances each split or merge by one step, and then raises the first error, if any.
 
-        It only logs the failure while requests may be waiting, because a worker that raises backs off for up to a
-        minute.
+        While requests may be waiting for the new shards, the error is logged instead. Raising it would make the worker
+        back off for up to a minute.
         """
         copying, errors = False, list[DwError]()
         for change in self._list_running():

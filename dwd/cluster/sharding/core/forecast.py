@@ -1,8 +1,10 @@
 """Forecasts one shard's operations per second, and tracks the forecast error.
 
-It is Holt-Winters on two time scales. Level and trend follow each window. The daily and the weekly season follow
-quarters of an hour: a level that moves every minute would take up all of a season before the season could learn it.
-The seasons are additive in the logarithm of the load, so they hold for both halves of a shard that is split.
+The method is Holt-Winters smoothing on two time scales. The level and trend are updated in every window. The daily and
+weekly patterns (seasons) are updated separately, every 15 minutes. Otherwise the fast-moving level would absorb each
+pattern before it could be learned.
+
+The seasons are additive in the logarithm of the load, so they stay valid for both halves of a split shard.
 
 Source: Holt 1957 and Winters 1960; Taylor 2003, "Short-term electricity demand forecasting using double seasonal
 exponential smoothing", in its error-correction form.
@@ -18,14 +20,20 @@ from statistics import median
 from dwd.base.frozen import frozen
 
 HORIZON = 10
-"""How many windows ahead a forecast looks. It is checked when that window arrives."""
+"""How many windows ahead the load is forecast. Each forecast is later compared with the measured load."""
 ERROR_MAX = 0.3
 CHECKS_MIN = 5
 CHECKS_KEPT = 30
-"""The time constant of the error's decay, in windows, and the number of checks kept for display."""
+"""How many comparisons of forecast and measured load are kept for display.
+
+It is also the time constant, in windows, with which old forecast errors decay.
+"""
 LEVEL_GAIN, TREND_GAIN = 0.5, 0.3
 RISES_KEPT = 9
-"""The trend is capped at the median rise over this many windows, so that a single jump is not a trend."""
+"""How many window-to-window load changes are kept.
+
+Their median caps the trend, so that a single jump does not count as a trend.
+"""
 
 SLOT_MS = 15 * 60_000
 SLOTS_A_HOUR, SLOTS_A_DAY, HOURS_A_WEEK = 4, 96, 168
@@ -125,7 +133,10 @@ class Forecaster:
         self._forecasts.append(self.forecast(HORIZON))
 
     def forecast(self, windows: int) -> float:
-        """Forecasts the load `windows` ahead, from the trend, or from the seasons if they predict a greater rise."""
+        """Returns the load expected after `windows` more windows.
+
+        The forecast extends the current trend, unless the seasonal patterns predict a greater rise.
+        """
         steady = median(self._rises) if self._rises else 0.0
         by_trend = max(0.0, self._level + windows * min(self._trend, steady, key=abs))
         now = self.seasons.predict_load(self._unix_ms // SLOT_MS)

@@ -1,6 +1,6 @@
-"""Says which keys carry the load of a shard, and where a split would halve that load.
+"""Finds a shard's hot keys, and the split key that would halve its load.
 
-Source: the check of a split key against later requests follows the idea of CockroachDB's load-based splitting.
+Source: checking a split key against later requests follows the idea of CockroachDB's load-based splitting.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ from dwd.meta.core.shard.ranges import LAST
 SAMPLES_MIN = 30
 """The minimum number of sampled requests for estimating how the load is distributed."""
 SINGLE_KEY_SHARE = 2 / 3
-"""A key with this share of the load counts as a single hot key."""
+"""The share of a shard's load at which one key counts as a single hot key."""
 SIDE_SHARE_MIN = 0.1
-"""A split is useless if it leaves less than this share of the load on one side."""
+"""The smallest share of the load that a useful split leaves on each side."""
 
 Sample = tuple[tuple[bytes, float], ...]
 """Sampled keys, each with the operations per second that it represents."""
@@ -27,7 +27,7 @@ Sample = tuple[tuple[bytes, float], ...]
 
 @frozen
 class HotKey:
-    """The key had between `operations - error` and `operations` operations a second."""
+    """A frequently used key. Its true rate per second is between `operations - error` and `operations`."""
 
     key: bytes
     operations: float
@@ -40,7 +40,7 @@ class KeyLoad:
 
     operations: float = 0.0
     hot: tuple[HotKey, ...] = ()
-    """The hottest key comes first."""
+    """The most frequently used keys, hottest first."""
     unlisted: float = 0.0
     """An upper bound on the operations per second of any key that is not in `hot`."""
     sample: Sample = ()
@@ -66,7 +66,7 @@ class Median:
     left_share: float = 0.0
     hottest: bytes = b""
     hottest_share: float = 0.0
-    """The hottest key has at least this share of the operations."""
+    """A lower bound on the hottest key's share of the operations."""
 
 
 def compute_key_load(recent: LoadSketch, recent_seconds: float, earlier: LoadSketch, earlier_seconds: float) -> KeyLoad:
@@ -87,7 +87,7 @@ def compute_key_load(recent: LoadSketch, recent_seconds: float, earlier: LoadSke
 def sum_key_loads(parts: Sequence[KeyLoad]) -> KeyLoad:
     """Sums the replicas' key loads, and keeps the HOT_KEYS hottest keys.
 
-    A replica that does not list a key contributes its `unlisted` bound, which also counts as error.
+    If a replica does not list a key, its upper bound `unlisted` is added to both the key's rate and its error.
     """
     unlisted = sum(part.unlisted for part in parts)
     totals: defaultdict[bytes, list[float]] = defaultdict(lambda: [unlisted, unlisted])

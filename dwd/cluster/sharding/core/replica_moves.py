@@ -1,7 +1,7 @@
 """Chooses a replica to move to another node, so that new nodes get shards and busy nodes shed load.
 
 Invariants:
-* a move leaves the voters where the cluster itself would keep them, so it never worsens a shard's spread over zones
+* a move yields voters that automatic placement would also accept, so it never worsens a shard's spread over zones
   or racks;
 * the voter with the highest priority stays, and so do the members that an operator pinned;
 * every move narrows the gap between two nodes, in replicas or in load, so balancing terminates.
@@ -25,7 +25,7 @@ from dwd.meta.core.membership import compute_target_members, find_pinned_members
 GAP = 2
 """The minimum difference in replica counts that causes a move. At 1, a replica would move back and forth."""
 RELIEF = 0.8
-"""A move that relieves a busy node must leave the target with at most this share of the source's current load."""
+"""The highest load that either node may have after a move off a busy node, as a share of that node's current load."""
 NODES_A_ZONE = 8
 TRIES_MAX = 32
 """NODES_A_ZONE and TRIES_MAX limit the nodes and moves that are examined in a large cluster."""
@@ -55,8 +55,7 @@ def next_move(
 ) -> Move | None:
     """Returns the most useful move, if any. `busy` is the operations per second at which a node counts as busy.
 
-    Only nodes that have been up since before `up_before_ms` are given a replica, and none that is in maintenance or
-    failed over.
+    The target must have been up since before `up_before_ms`, and must not be in maintenance or failed over.
     """
     nodes = _Nodes(topology, shards)
     notices = (absence for kind in AbsenceKind for absence in list_absences(topology, kind).values())
@@ -89,7 +88,7 @@ def choose_move_target(
 
 
 def is_move_stable(topology: Topology, shard: ShardFacts, source: NodeId, target: NodeId) -> bool:
-    """Returns whether the cluster would leave the voters as they are after this move. Raises Corrupt."""
+    """Returns whether automatic placement would keep the voters that result from this move. Raises Corrupt."""
     members = tuple(replace(voter, node=target) if voter.node == source else voter for voter in shard.members.voters())
     after = replace(shard.members, members=members)
     return set(compute_target_members(topology, shard.group, after).voting_nodes) == {voter.node for voter in members}

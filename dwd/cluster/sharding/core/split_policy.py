@@ -14,7 +14,7 @@ from dwd.cluster.sharding.core.rules import Rules
 from dwd.cluster.sharding.core.watch import Watch
 
 OBJECTS_MIN = 2
-"""A shard with fewer objects has no median key, however large they are."""
+"""The fewest objects that a shard needs to be split by size. A single object, however large, has no median key."""
 
 
 def needs_split(shard: ShardFacts, watch: Watch, criteria: Criteria) -> bool:

@@ -10,9 +10,9 @@ from dwd.cluster.sharding.core.forecast import Forecaster, Seasons
 from dwd.cluster.sharding.core.rules import Rules
 
 COOLED = 0.8
-"""A streak of windows above a limit ends only when the load falls below this share of the limit.
+"""The share of a limit below which a shard's load must fall to reset its count of overloaded windows.
 
-A load that hovers around the limit therefore does not reset the streak.
+A load that hovers around the limit therefore does not reset the count.
 """
 
 
