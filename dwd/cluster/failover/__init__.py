@@ -1,1 +1,1 @@
-"""Failover inside a region. Jobs enter at `leader` for a Raft leader, and at `domain` for a node or a zone."""
+"""The jobs for failover inside a region: `leader` for Raft leaders, and `domain` for nodes and zones."""

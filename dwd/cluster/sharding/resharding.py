@@ -160,7 +160,8 @@ class Steps:
     async def _try_to_close(self, job: RunningJob, one: Resharding, topology: Topology, patience: float) -> bool:
         """Closes the first parent if all voters are ready, and returns whether it is closed.
 
-        Tries to abort, and then raises SafetyRefused, if a voter is down or is not ready by the deadline `patience`.
+        If a voter is down, or is not ready by the deadline `patience`, this aborts the change and raises SafetyRefused.
+        If the parent has closed already, the change cannot be aborted and goes on.
         """
         away = _list_down(topology, one.voters)
         waiting = _describe_wait(topology, one.voters, one.ready, "copy the shard")

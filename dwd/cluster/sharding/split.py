@@ -26,7 +26,10 @@ from dwd.meta.core.shard.state import BUCKET_NAME_BYTES_MAX
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 
 AT = "at"
-"""The first shard key of the right half, in hex. Without it the shard is cut at the median of its keys."""
+"""The name of the job argument that gives the split key, in hex. That key becomes the first of the right half.
+
+Without the argument, the shard is split at its median key.
+"""
 
 
 class SplitKind:

@@ -1,6 +1,6 @@
 """Takes read-only snapshots of the cluster, and checks survival goals against them.
 
-It works while things are broken: what does not answer in time is left out, and the snapshot says so.
+It also works during an outage. The snapshot then omits the nodes and shards that time out, and shows these gaps.
 """
 
 from __future__ import annotations
@@ -38,7 +38,10 @@ class Assessor:
         self._meta, self._clock = survey.meta, survey.clock
 
     def require_version(self, what: str) -> None:
-        """Raises Conflict while some node may run a daemon that would ignore `what`."""
+        """Checks that the cluster's active version supports the feature that `what` names.
+
+        Raises Conflict if not, because an older daemon on some node could ignore the feature.
+        """
         if self._meta.version(CONTROL_GROUP) < absences.VERSION:
             raise version_needed_error(what, absences.VERSION)
 

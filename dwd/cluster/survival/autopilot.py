@@ -1,7 +1,7 @@
-"""Removes nodes that stay dead, by the job that an operator would start, and never by force.
+"""Automatically removes nodes that stay down. It starts the ordinary "node.remove" job, and never forces it.
 
-Invariants: at most one removal runs at a time, and its plan refuses whatever breaks a survival goal or what a profile
-promises. A removal that an operator cancelled, or that failed, is not started again until the node has been up.
+Invariants: at most one removal runs at a time. A removal is refused if it would break a survival goal or a profile's
+redundancy. If a removal failed or an operator canceled it, autopilot does not retry until the node has been up again.
 """
 
 from __future__ import annotations
@@ -55,7 +55,10 @@ class Autopilot:
         self._waiting_since: float | None = None
 
     async def review_dead_nodes(self) -> list[DeadNode]:
-        """Returns the nodes that are down, with what keeps each from being removed now. Raises what planning raises."""
+        """Returns the nodes that are down, each with the reason why it cannot be removed now, if any.
+
+        Raises the errors of planning a removal.
+        """
         dead = self._list_dead()
         due = [node.row for node in dead if not node.waits_for]
         objections = {row.node: await self._find_objection(row) for row in due[:PLANNED_MAX]}

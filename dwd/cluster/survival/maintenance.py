@@ -35,7 +35,10 @@ class Maintenance:
     quiet_seconds = UNTIL_CHANGE
 
     def __init__(self, meta: JobMeta, clock: Clock, *, now_ms: Callable[[], int]) -> None:
-        """`now_ms` returns the Raft log's time, so that a clock jump expires no notices."""
+        """Creates the worker.
+
+        `now_ms` returns the Raft log's time, so that a jump of the local clock does not end maintenance early.
+        """
         self._meta, self._clock, self._now_ms = meta, clock, now_ms
         self._recorded: set[Absence] = set()
         """The expired absences whose end is already in the event history."""

@@ -1,4 +1,4 @@
-"""Reports about shards as messages, and the calls that fetch them from other nodes."""
+"""Converts shard reports to and from protobuf messages, and fetches them from other nodes."""
 
 from __future__ import annotations
 

@@ -15,11 +15,17 @@ from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
 
 NODES_MIN = 3
-"""A smaller cluster has only one voter, whose loss stops it."""
+"""The fewest working nodes that must remain after a removal.
+
+A smaller cluster has only one voter, and stops if that voter fails.
+"""
 OUTAGE_SHARE = 3
-"""If several nodes, and at least 1/OUTAGE_SHARE of all, are down, autopilot assumes a temporary outage."""
+"""The divisor in the test for a temporary outage, during which autopilot removes no node.
+
+An outage is assumed if more than one node is down, and they make up at least 1/OUTAGE_SHARE of all nodes.
+"""
 MOVING = ("node.", "device.", FAILOVER_JOBS)
-"""Autopilot starts nothing while a job with one of these prefixes is running."""
+"""The prefixes of the job kinds that block autopilot. It starts no removal while such a job is running."""
 
 AUTOPILOT: Setting[bool] = Setting(
     name="autopilot.enabled",

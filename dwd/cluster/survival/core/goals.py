@@ -1,8 +1,8 @@
 """Checks whether a bucket's survival goal is met.
 
-    not kept   one domain could not be lost even if everything that is down came back
-    at risk    it could once all is back and repaired, but not now
-    kept       any one domain may be lost now
+    not kept   the bucket would not survive the loss of some failure domain, even with everything up
+    at risk    it would survive that loss once everything is up and repaired, but not now
+    kept       it would survive the loss of any one failure domain now
 
 Data and metadata both count: an object is of no use without the quorum of its shard and of the control group.
 """
@@ -61,7 +61,7 @@ class GoalChecker:
         return self.find_obstacle(aim) or self._check_stored(aim) or self._check_risk(aim) or kept
 
     def find_obstacle(self, aim: BucketGoal) -> GoalStatus | None:
-        """Returns why the goal cannot be kept for new objects on this cluster, if it cannot."""
+        """Returns a status that explains why this cluster cannot meet the goal for new objects, or None if it can."""
         layout, goal = self._snapshot.layout, aim.policy.goal
         if layout is None:
             return _unmet_status("the cluster has no devices yet", "add a device")

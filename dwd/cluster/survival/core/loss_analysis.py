@@ -1,10 +1,9 @@
-"""Computes the cost of one more loss, for all failure domains at once.
+"""Computes how much redundancy would remain after the loss of each failure domain.
 
-It takes one pass over the partitions for each level and width, and one over the groups for each level. So the work does
-not grow with the number of domains queried.
+All domains of a level, such as all racks, are evaluated together. That takes one pass over the Raft groups, and one
+pass over the layout's partitions per stripe width. The work therefore does not grow with the number of domains queried.
 
-Hazard: blocks are assumed to be placed according to their layout. `BlockCounts.list_caveats` reports those that are
-not.
+Hazard: blocks are assumed to be placed according to their layout. `BlockCounts.list_caveats` reports the exceptions.
 """
 
 from __future__ import annotations
@@ -37,7 +36,7 @@ class Cost:
 
     fragments_spare: int | None
     unreadable: tuple[str, ...]
-    """The schemes of which some blocks could not be read."""
+    """The redundancy schemes, such as "rs-4-2", that would have unreadable blocks."""
     votes_spare: int | None
     stopped: tuple[GroupId, ...]
     """The groups without a quorum."""
@@ -113,7 +112,10 @@ class LossAnalysis:
         return None
 
     def find_quorum_risks(self, level: Goal) -> Mapping[GroupId, Hashable]:
-        """Maps each group whose quorum depends on a single domain to such a domain. Omits groups without a quorum."""
+        """Returns the groups that would lose their quorum with one failure domain, each mapped to such a domain.
+
+        Groups that already have no quorum are omitted.
+        """
         return {group: domain for domain, groups in self._get_votes(level).stopped.items() for group in groups}
 
     def format_domain(self, level: Goal, domain: Hashable) -> str:

@@ -1,4 +1,7 @@
-"""The tree region > zone > rack > node > device, with the health, the fill and the cost of losing each domain."""
+"""Builds the tree of failure domains: region, zone, rack, node and device.
+
+Each domain shows its health, its used space, and the redundancy that would remain if it were lost.
+"""
 
 from __future__ import annotations
 
