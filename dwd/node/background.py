@@ -91,7 +91,7 @@ _log = structlog.get_logger("dwd.node")
 
 @frozen
 class Background:
-    """Owns the workers. Call `start` once addresses are known. Programs for release 1.2 omit `disks` and `copy`."""
+    """Holds a node's workers. Call `start` once addresses are known. Code for release 1.2 omits `disks` and `copy`."""
 
     node_context: NodeContext
     network: Network

@@ -21,7 +21,10 @@ _MOUNTINFO = Path("/proc/self/mountinfo")
 
 @frozen
 class Inspection:
-    """What was found at `path`. `mount` and `inner_path` have the same meaning as in `KnownDevice`."""
+    """The result of inspecting the device directory `path`.
+
+    `mount` is the mount point of its file system, and `inner_path` is its path within that file system.
+    """
 
     path: Path
     marker: Marker | None
@@ -34,7 +37,10 @@ class Inspection:
     file_system_id: int = 0
 
     def require_empty_disk(self, known: KnownDevice, *, may_be_absent: bool) -> None:
-        """Raises StorageFailed unless a directory without a marker could be a replacement for `known`."""
+        """Checks that this directory, which has no marker, looks like an empty replacement for the disk `known`.
+
+        Raises StorageFailed if it is unmounted or has files, or if it is missing and `may_be_absent` is not set.
+        """
         device = "a device" if known.device is None else f"device {hex_id(known.device)}"
         if known.mount not in {_ROOT, self.mount}:
             raise StorageFailed(
@@ -56,10 +62,11 @@ class Inspection:
             )
 
     def seems_unmounted(self, known: KnownDevice) -> bool:
-        """Returns whether a container was given the host's bare mount point in place of the disk.
+        """Returns whether the directory seems to come from a mount point whose disk the container's host has not
+        mounted.
 
-        The directory is a bind mount either way. But what was /dwd on the disk is now /mnt/disk0/dwd on the host's own
-        file system.
+        Inside a container, the directory is a bind mount with or without the disk. Only its path within the file system
+        shows the difference. For example, /dwd on the disk becomes /mnt/disk0/dwd on the host's own file system.
         """
         is_deeper = len(self.inner_path) > len(known.inner_path) > 0
         return is_deeper and self.inner_path.endswith(known.inner_path.rstrip("/"))

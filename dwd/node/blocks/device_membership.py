@@ -1,8 +1,8 @@
 """Decides which of this node's disks rejoin the cluster, and which missing devices are replaced.
 
-Invariant: a missing device is given up only if an operator has retired it, or if all that it held can be rebuilt from
-devices that have just answered. The control group's view is not enough: the other nodes may have started without their
-disks too, and not have said so yet.
+Invariant: a missing device is replaced only in two cases. Either an operator has retired it, or all its data can be
+rebuilt from devices that have just responded. The control group's device states are not enough, because other nodes may
+also have started without their disks and not reported it yet.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 CALL_SECONDS = 5.0
 START_SECONDS = 15.0
-"""How long the first decision about empty directories may delay a start."""
+"""The longest time that startup waits for the decision whether to format empty device directories."""
 COPY_AFTER_SECONDS = 60.0
-"""A local disk counts as a clone once the same device has also been working on another node for this long."""
+"""How long a device must work both here and on another node before the local disk counts as a clone."""
 COPY_WAITS_MS = 600_000
-"""A clone replaces the original device only after the original has been failed for this long.
+"""How long the original device must have been failed before its clone may replace it.
 
 An original whose node is merely down is not replaced.
 """

@@ -15,13 +15,13 @@ from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 
 FIRST_DEVICE_SECONDS = 30.0
-"""How long a start waits while no device is open."""
+"""How long startup waits for the first device to open."""
 NEXT_DEVICE_SECONDS = 3.0
 """How long a start waits for each further device once one is open. The rest open in the background."""
 RETRY_STEPS_MAX = 6
 """The most polls between attempts to open a failing device. Each attempt starts a process."""
 HUNG_SECONDS = 60.0
-"""The cluster counts a device as failed once a check hangs for this long, and so rebuilds its data in time."""
+"""How long a device check may hang before the cluster counts the device as failed and can rebuild its data."""
 
 _log = structlog.get_logger("dwd.node")
 
@@ -71,7 +71,10 @@ class DeviceMonitor:
         return Progress.IDLE
 
     def check_soon(self, slot: DeviceDir, *, may_format: bool = False) -> asyncio.Task[DwError | None]:
-        """Returns the task that checks the directory. If none is running, starts one that uses `may_format`."""
+        """Starts a check of the directory unless one is running, and returns the check's task.
+
+        `may_format` allows a newly started check to format an empty directory.
+        """
         running = self._under_way.get(slot)
         if running is None or running.done():
             slot.may_format = may_format

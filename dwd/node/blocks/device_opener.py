@@ -47,8 +47,10 @@ _log = structlog.get_logger("dwd.node")
 
 @frozen
 class DeviceSetup:
-    """What is needed to open devices. `make_pool` makes the threads of one directory, and `remove` takes a device out
-    of the fragment service. `data_is_fresh` says that the data directory was empty at this start.
+    """The dependencies and options for opening devices.
+
+    `make_pool` creates the thread pool of one directory. `remove` takes a device out of the fragment service.
+    `data_is_fresh` means that the data directory was empty when the daemon started.
     """
 
     files: Files

@@ -19,7 +19,7 @@ OwnDevice = Device | DeviceProcess
 
 @frozen
 class KnownDevice:
-    """The device that a directory held last, and where the directory was then."""
+    """Records which device a directory last held, and on which mount."""
 
     device: DeviceId | None
     """None if it is not known which device belongs here: the last one has moved, or the record was lost."""
@@ -30,7 +30,7 @@ class KnownDevice:
     displaced: tuple[DeviceId, ...] = ()
     """The devices that the directory held earlier, until they are found elsewhere or marked as lost."""
     excluded: bool = False
-    """The disk is known to be a clone of another node's device, or to be retired and not needed."""
+    """Whether the disk is kept out of the cluster, as a clone of another node's device or as retired and not needed."""
 
 
 class Content(Enum):
@@ -51,9 +51,10 @@ class Content(Enum):
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class DeviceDir:
-    """A configured directory. If `device` is None, it is out of service for `reason`.
+    """A configured device directory. If `device` is None, the directory is out of service for `reason`.
 
-    `id` is the device that it contains or, failing that, the one that it is missing. No two directories share an `id`.
+    `id` is the device that the directory contains, or should contain if the device is missing. No two directories share
+    an `id`.
     """
 
     path: Path
@@ -76,7 +77,10 @@ class DeviceDir:
     may_format: bool = False
     """Allows the next attempt at opening to format the directory, if it is still empty."""
     has_old_token: bool = False
-    """True if the start token can now be renewed, because the cluster knows that fragments may be missing."""
+    """Whether the directory is due for a new start token, which marks it as the newest copy of its device.
+
+    This is set only after the cluster has been told that fragments may be missing.
+    """
     rejected: str = ""
     """Why the cluster does not use the device that is open here."""
 

@@ -181,7 +181,7 @@ def _build_presence(
 
 
 def watch_repair_pace(view: ControlView, storage: Storage, node: NodeId) -> None:
-    """Applies the pace that operators set to this node's devices, now and whenever it changes."""
+    """Applies the configured repair pace to this node's devices, now and whenever the setting changes."""
 
     def apply_pace() -> None:
         topology = view.topology_or_none()

@@ -1,13 +1,13 @@
 """Workers that create a new layout when the set of devices changes, and retire old layouts.
 
 Devices that are merely down stay in a layout: their writes are handed off to other devices. Several changes
-within a short time make one layout. If `layout.automatic` is off, it is only staged.
+within a short time make one layout. If `layout.automatic` is off, the new layout is only staged.
 
 A layout is retired in this order, so that no row ever refers to an unknown layout:
-1. the next one has been in force for a while, so writes that were placed before are answered or given up;
+1. its successor has been active for a while, so writes that used the old layout have finished or failed;
 2. every shard is fenced, so no row can start to reference the layout;
 3. every shard then confirms that no block row references it, whether live or awaiting collection;
-4. control marks it retired, and the devices raise their fences (`dwd.blocks.devices.fence`).
+4. the control group marks it retired, and the devices fence it too (`dwd.blocks.devices.fence`).
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from dwd.runtime.worker import UNTIL_CHANGE, Progress
 IDLE_SECONDS = 2.0
 PROPOSE_SECONDS = 5.0
 SETTLE_TIMES_MAX = 10
-"""Continuous changes delay a new layout by at most this multiple of the settling time."""
+"""The longest delay of a new layout while the devices keep changing, as a multiple of the settling time."""
 ASK_SECONDS = 5.0
 
 _log = structlog.get_logger("dwd.blocks")

@@ -1,4 +1,7 @@
-"""Looks up blocks in their shards. The orphan sweep deletes a fragment only after two negative lookups."""
+"""Tells the orphan sweep whether a block still exists, by looking it up in its shard.
+
+The sweep deletes a fragment only after two lookups have failed to find its block.
+"""
 
 from __future__ import annotations
 
