@@ -79,7 +79,7 @@ class NodeBlockReports:
         return Exposure(degraded=tally.degraded, at_risk=tally.at_risk, uncounted=self._walker.list_uncounted_shards())
 
     async def remaining_on(self, devices: Collection[DeviceId]) -> Remaining:
-        """Counts what the rows of all shards still place on these devices. Raises Unavailable, DeadlineExceeded."""
+        """Counts the data that the metadata still places on these devices. Raises Unavailable or DeadlineExceeded."""
         return await count_remaining_blocks(
             self._meta, self._topology, devices, deadline=self._clock.monotonic() + PAGE_SECONDS
         )

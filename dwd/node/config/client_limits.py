@@ -13,7 +13,10 @@ from dwd.runtime import resources
 
 S3_CONNECTIONS_MIN = 1_024
 S3_CONNECTIONS_MAX = 8_192
-"""The bounds on S3 connections, both per process. One event loop cannot sustain more concurrent transfers."""
+"""The upper bound on the automatic limit of S3 connections, per process.
+
+One event loop cannot sustain more concurrent transfers.
+"""
 ADMIN_CONNECTIONS_MIN = 128
 ADMIN_CONNECTIONS_MAX = 4_096
 MEMORY_PER_S3_CONNECTION = 512 * KIB
@@ -34,7 +37,10 @@ def choose_admin_connections(settings: Settings) -> int:
 
 
 def choose_connections_per_address(connections: int) -> int:
-    """Returns 7/8 of the connections. The limit is high because many clients may share one NAT address."""
+    """Returns the connection limit of one client address, which is 7/8 of `connections`.
+
+    The limit is high because many clients may share one NAT address.
+    """
     return ceil(connections * 7 / 8)
 
 

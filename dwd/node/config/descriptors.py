@@ -17,11 +17,11 @@ from dwd.node.config.settings import Settings
 from dwd.runtime.config.fd_budget import FdBudget
 
 WRITER_FILES = 3
-"""A database, its write-ahead log, and the log's index."""
+"""The files that a database writer keeps open: the database, its write-ahead log, and the log's index."""
 READER_FILES = 2
 READERS_A_GROUP = 3
 READ_GROUPS_MAX = 64
-"""The same number as dwd.meta.store.databases.READERS_MAX."""
+"""The most groups assumed to have open database readers. It must equal `dwd.meta.store.databases.READERS_MAX`."""
 FILES_A_DEVICE = 64 + 8
 """The files per device: its cached volumes, the volume being written, the index and the lock.
 
@@ -32,7 +32,7 @@ FILES_OF_PROCESS = 192
 """The descriptors for the event loop, thread pipes, logs, snapshots, and channels to a few hundred nodes."""
 S3_CONNECTIONS_BASE = 4_096
 CONNECTIONS_MIN = 64
-"""The number of connections that the listeners share, however low the descriptor limit is."""
+"""The minimum number of connections for all listeners together, however low the descriptor limit is."""
 
 
 def compute_fd_budget(settings: Settings, limit: int) -> FdBudget:

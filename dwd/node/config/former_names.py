@@ -1,4 +1,4 @@
-"""Sections, keys and variables under the names that they had in earlier releases.
+"""Translates deprecated names of sections, keys and environment variables to their current names.
 
 A former name works in every later release, with a warning. `dwd migrate` rewrites a file to the present names.
 """
