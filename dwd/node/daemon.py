@@ -3,8 +3,8 @@
     files, devices, log -> raft host -> metadata -> block store -> objects -> S3 listener
                      gRPC server (raft, metadata, fragments, admin), admin HTTP, background workers
 
-Starting stops at the first part that cannot serve, and what was started is stopped again, last first. A fault that no
-part can live with (a failed fsync, a broken invariant) sets `failure` and asks for the stop of the whole node.
+If a component fails to start, the components already started are stopped in reverse order. A fatal error, such as
+a failed fsync or a broken invariant, sets `failure` and requests a shutdown of the whole node.
 """
 
 from __future__ import annotations
@@ -50,7 +50,10 @@ READY_SECONDS = 0.1
 SET_UP_CHECK = "setup"
 
 SetUp = Callable[[AdminContext], Awaitable[None]]
-"""Runs once the node serves. The probes `started` and `ready` fail until it returns. An error stops the node."""
+"""A setup callback that runs once the node is serving.
+
+The probes `started` and `ready` fail until it returns. An error from it stops the node.
+"""
 
 
 class Daemon:

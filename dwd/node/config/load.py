@@ -1,7 +1,7 @@
 """Loads the settings from the file and then the environment, and reports all their errors together.
 
 `DWD_<SECTION>_<KEY>` overrides a key: DWD_RAFT_TICK_MS=50. Devices are a list and come from the file only.
-Unknown keys and variables are faults that name the nearest valid one: a misspelt setting must not be ignored.
+Unknown keys and variables are errors, so that a typo is never ignored. The error suggests the closest name.
 Values of fields marked secret are never echoed, nor are values of unknown keys.
 """
 
@@ -44,7 +44,7 @@ _key_fault = partial(Fault, rule="key", allowed="the sections and keys that `dwd
 def load(path: Path | None, env: Mapping[str, str]) -> Settings:
     """Loads the settings from `path`, or the defaults if it is None, and applies the overrides in `env`.
 
-    Raises InvalidArgument with all faults in its message, NotFound or StorageFailed for the file itself.
+    Raises InvalidArgument listing all invalid settings, or NotFound or StorageFailed if the file cannot be read.
     """
     return load_with_former_names(path, env)[0]
 

@@ -2,8 +2,8 @@
 
     {"format": 1, "cluster_id": ..., "node_id": ..., "version": 17, "series": "1.0"}
 
-A binary reads it before it opens anything else. dwd 1.0 knows no `version`, but it refuses any other format than 1 and
-prints that. So data that is too new for it has the format "2 (finalised at dwd 1.1)", which tells the operator why.
+This file is read before any other is opened. dwd 1.0 ignores `version`, but rejects and prints any `format` except 1.
+Newer data therefore has a format like "2 (finalised at dwd 1.1)", so that the error of dwd 1.0 explains the cause.
 """
 
 from __future__ import annotations

@@ -23,8 +23,11 @@ def get_invoking_user(env: Mapping[str, str]) -> str:
 def become_owner(directory: Path, *, code: str = "node.not_owner") -> None:
     """Switches from root to the user who owns the directory.
 
-    The daemon must be able to read what is written, and root must not follow that user's symbolic links. Raises
-    PermissionDenied with `code` for any other user. Also raises it if a link would let one user impersonate another.
+    The switch lets the daemon read the files that this process writes. It also keeps root from following that user's
+    symbolic links.
+
+    Raises PermissionDenied with `code` if the caller is neither root nor the owner. Also raises PermissionDenied if a
+    link in the path would let one user impersonate another.
     """
     try:
         owner, linked = _stat_target(directory)

@@ -32,10 +32,10 @@ class DataClaim:
 
 
 def lock_data_dir(files: Files, paths: Paths, *, cluster: ClusterId, node: NodeId) -> DataClaim:
-    """Locks the data directory and checks its owner. Marks an empty one as this node's.
+    """Locks the data directory and checks its owner. An empty directory is marked as this node's.
 
-    Raises Conflict (a second daemon), VersionRefused (another's data, or data of a later series),
-    StorageFailed (not there, not writable, or not empty and not ours).
+    Raises Conflict if another daemon holds the lock. Raises VersionRefused for data of another node or a later release
+    series. Raises StorageFailed if the directory is missing, is not writable, or holds unknown files.
     """
     files.make_directory(paths.data)
     try:

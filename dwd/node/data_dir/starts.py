@@ -1,15 +1,15 @@
 """Detects that a directory is an older copy of the one this node last used, as after a restore or rollback.
 
 Each start writes a new token into the directory and records the expected token in the identity directory. An
-older copy holds an older token. Its log lacks entries and votes that this node may have acknowledged, its devices
-lack fragments: the log is then distrusted as after a cut tail (dwd.raft.core.unverified_tail), the devices are
+older copy holds an older token. An old Raft log may lack entries and votes that this node acknowledged, so it is
+treated like a truncated log (dwd.raft.core.unverified_tail). An old device may lack fragments, so its fragments are
 recounted.
 
     identity_dir/starts.json   {directory: [tokens that count as current]}; two while one replaces the other
     DIRECTORY/started          the token
 
-Hazard: a directory put back to a moment *since* the node's last start looks current. Roll back a disk of a stopped
-node only together with emptying it.
+Hazard: a rollback to a moment *after* the node's last start is not detected, because the token is the same. If you roll
+back the disk of a stopped node, empty it too.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ class StartTokens:
         return str(directory) in self._current
 
     def has_current_token(self, directory: Path) -> bool:
-        """Returns whether the directory is what this node last used, under this path or another."""
+        """Returns whether the directory holds a current token, even if that token was written at another path."""
         token = self._read_token(directory)
         return any(token in tokens for tokens in list(self._current.values()))
 

@@ -1,5 +1,6 @@
-"""One process for each device, so that object data bypasses the daemon (docs/design/gateway.md).
+"""Runs each device in its own process, so that object data bypasses the daemon (docs/design/gateway.md).
 
-`process` runs in that process, and `host`, `device` and `fragments` in the daemon. `server` and `messages` define how
-the two communicate. `rebuild_dispatcher` passes rebuilds from the daemon to `rebuild_service` in the process.
+The module `process` runs in the device process. `host`, `device` and `fragments` run in the daemon. `server` and
+`messages` define how the two sides communicate. `rebuild_dispatcher` passes rebuilds from the daemon to
+`rebuild_service` in the device process.
 """

@@ -1,7 +1,7 @@
 """The daemon's proxy for a device that runs in its own process. It outlasts restarts of that process.
 
-Invariants: while no process answers for it, the device is FAILED; a device whose write or sync has failed is not
-opened by another process, until the daemon restarts.
+Invariants: the device counts as FAILED while its process does not respond. After a failed write or sync, no new process
+opens the device until the daemon restarts.
 """
 
 from __future__ import annotations
@@ -136,6 +136,7 @@ class DeviceProcess:
             await self.update(DeviceServer.check)
 
     async def may_return(self) -> bool:
+        """Returns whether the device is ready to be reopened. It never is after a failed write or sync."""
         with suppress(DwError):
             return not self._poisoned and await self.call(DeviceServer.may_return)
         return False

@@ -176,6 +176,7 @@ class _Scrub(_Steps):
         _ = await self._orders.run(ordered, lambda process: process.update(DeviceServer.order_scrub, order, full_speed))
 
     async def drop_order(self, order: str) -> None:
+        """Cancels the scrub request with the id `order` on all serving devices."""
         _ = await asyncio.gather(
             *(process.update(DeviceServer.drop_scrub_order, order) for process in self._list_serving())
         )
