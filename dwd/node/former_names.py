@@ -1,4 +1,4 @@
-"""The tables that 1.1 had as constants, and that features now fill. See `dwd.base.former_paths`."""
+"""Provides the constants of release 1.1 whose contents features now register. See `dwd.base.former_paths`."""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ class KnownDevice:
     """Records which device a directory last held, and on which mount."""
 
     device: DeviceId | None
-    """None if it is not known which device belongs here: the last one has moved, or the record was lost."""
+    """The device that belongs in the directory, or None if that device has moved or the record was lost."""
     mount: Path
     """The mount point of its file system: the directory itself, or one above it."""
     inner_path: str = ""

@@ -91,9 +91,11 @@ class ProcessFragments:
     async def aged(
         self, device: DeviceId, after: FragmentKey, limit: int, before: Stamp
     ) -> list[tuple[CopyKey, Owner | None]]:
+        """Lists up to `limit` fragments past `after` whose blocks are older than `before`, with their owners."""
         return await process_of(self.processes, device).call(DeviceServer.aged, after, limit, before)
 
     async def raise_fence(self, device: DeviceId, epoch: LayoutEpoch) -> None:
+        """Makes the device reject writes that use a layout older than `epoch`."""
         await process_of(self.processes, device).call(DeviceServer.raise_fence, epoch)
 
     async def stats(self, *, recount: bool = True) -> tuple[DeviceStats, ...]:

@@ -20,7 +20,7 @@ STREAM_BYTES_MAX = 65_536
 
 @frozen
 class ProcessConfig:
-    """The first frame that the process reads. `calls` and `streams` are descriptors that it has inherited."""
+    """The startup configuration of a device process. `calls` and `streams` are inherited file descriptors."""
 
     options: ProcessOptions
     path: Path

@@ -1,7 +1,8 @@
-"""Passes each rebuild order to the process of its target device, so that its bytes bypass the daemon.
+"""Passes each rebuild request to the process of its target device, so that the data bypasses the daemon.
 
-The daemon carries an order out itself if no target has a process here, or if that process ends or declines. This is
-safe at any point, because an order that runs twice at worst leaves unused copies (`dwd.blocks.healing.rebuild`).
+The daemon runs the rebuild itself if no target device has a process on this node, or if that process exits or declines.
+This fallback is always safe. At worst, a rebuild that runs twice leaves unused copies of fragments
+(`dwd.blocks.healing.rebuild`).
 """
 
 from __future__ import annotations
@@ -26,7 +27,10 @@ from dwd.node.device_processes.rebuild_calls import RebuildCall, RebuildOptions,
 from dwd.node.device_processes.server import DeviceServer
 
 WORK_SHARE = 0.95
-"""The device process gets this share of the time limit, so that its report arrives even if a device hangs."""
+"""The share of a rebuild's time limit that the device process gets.
+
+The remainder lets its report arrive in time even if a device hangs.
+"""
 
 _log = structlog.get_logger("dwd.blocks")
 

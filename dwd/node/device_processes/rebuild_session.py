@@ -1,6 +1,6 @@
-"""Rebuilds fragments in the process of their device, which fetches the other fragments directly from their devices.
+"""Rebuilds fragments inside the process of the target device. It fetches the source fragments directly.
 
-Invariant: the process keeps no view of the cluster between rebuilds. Each order brings the devices, their addresses
+Invariant: the process keeps no view of the cluster between rebuilds. Each request includes the devices, their addresses
 and the node's certificate. Only layouts are cached, and those never change.
 """
 
@@ -34,10 +34,10 @@ from dwd.runtime.clock import SystemRng
 from dwd.runtime.tasks import Tasks
 
 MEMORY_BYTES_MAX = 48 * MIB
-"""The memory that one process may use for the fragments of all its orders."""
+"""The memory limit for fragments, shared by all rebuilds in one process."""
 LAYOUTS_MAX = 32
 REPORTS_MAX = 200
-"""Limits the size of a reply."""
+"""The most bad fragments that one reply reports. This limits the reply's size."""
 
 FetchLayout = Callable[[LayoutEpoch], Awaitable[bytes]]
 """Returns an encoded layout, or empty bytes if the daemon does not know it."""

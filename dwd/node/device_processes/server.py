@@ -27,7 +27,7 @@ from dwd.runtime.processes import exit_if_out_of_memory
 from dwd.runtime.worker import Progress
 
 FINDINGS_MAX = 1_000
-"""Limits the size of a heartbeat reply."""
+"""The most bad fragments that one heartbeat reply reports. This limits the reply's size."""
 
 
 class ProcessRebuilds(Protocol):
@@ -112,6 +112,7 @@ class DeviceServer:
         return await self._host.fragments.aged(self._id, after, limit, before)
 
     async def raise_fence(self, epoch: LayoutEpoch) -> None:
+        """Makes the device reject writes that use a layout older than `epoch`."""
         await self._host.fragments.raise_fence(self._id, epoch)
 
     async def copy_metadata(self, request: Request) -> Reply:
@@ -184,5 +185,6 @@ class ShardClient:
         self._line = line
 
     async def rows(self, blocks: Sequence[tuple[BlockId, Owner]], *, deadline: float) -> set[BlockId]:
+        """Asks the daemon which of the blocks still exist in the metadata."""
         del deadline  # the daemon sets its own
         return set(await invoke(self._line, ShardServer.rows, blocks))

@@ -1,7 +1,7 @@
 """Runs a gateway worker. The daemon starts it: `python -m dwd.node.gateway_workers BUILD DESCRIPTOR`.
 
-Hazard: a daemon of any release may start this file after an upgrade. The first argument and the exit code for another
-build must therefore never change.
+Hazard: after an upgrade, a daemon of any release may start this file. The meaning of BUILD, and the exit code that
+reports a build mismatch, must therefore never change.
 """
 
 import sys

@@ -1,7 +1,7 @@
 """Shared-memory counters with which the daemon signals changes in the control group to its workers.
 
     [number of the live control database u64] then for each `Part` [change count u64], then
-    [generation of the suspects u64], in native order
+    [generation of the list of suspected callers u64], in native byte order
 
 Invariant: a change is counted here before its command is answered. So every worker rejects a key that was revoked
 through this node from the next request on, without waiting for a message.

@@ -1,7 +1,8 @@
-"""Connects a worker to its own node's devices over Unix sockets, which need neither TLS nor a ticket.
+"""Connects a worker to its own node's devices over Unix sockets, which need no TLS or authentication ticket.
 
-For each stream the worker creates a socket pair, and sends one end to the daemon over the local socket. That is a
-datagram socket that the worker has inherited. The datagram names the device, if that has a process of its own.
+The worker inherits a datagram socket to the daemon, called the local socket. For each stream, the worker creates a
+socket pair and sends one end over the local socket. If the target device runs in its own process, the datagram also
+carries the device's id.
 """
 
 from __future__ import annotations
@@ -48,7 +49,7 @@ class LocalDialer(BulkDialer):
 def open_local_socket(
     server: FragmentServer, tasks: Tasks, pass_on: PassLocal | None = None
 ) -> Iterator[socket.socket]:
-    """Yields the worker's end, and serves the streams that come through it."""
+    """Creates a worker's local socket and yields the worker's end. Serves the fragment streams opened through it."""
     daemon_end, worker_end = socket.socketpair(type=socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
 
     async def serve(stream: socket.socket) -> None:

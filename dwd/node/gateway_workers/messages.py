@@ -109,7 +109,7 @@ class WorkerReport(_Message):
 
 
 class Step(IntEnum):
-    """The first byte of the answer to PASS_ON and NEXT."""
+    """The next step of a forwarded request. It is the first byte of the daemon's reply to PASS_ON and NEXT."""
 
     WORKING = auto()
     WANTS_BODY = auto()

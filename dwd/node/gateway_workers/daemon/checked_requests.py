@@ -1,6 +1,8 @@
-"""Runs the daemon's middleware for the requests that one worker carries out on audited or checked buckets.
+"""Runs the daemon's checks and audit logging for requests that a worker serves itself.
 
-Invariant: the observers see each such request once, also if its worker dies.
+This applies only to buckets that are audited or need extra checks.
+
+Invariant: the middleware's observers see each such request exactly once, even if its worker dies.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Executes the requests that one worker forwards. Each buffers one piece of its body and two of its reply."""
+"""Executes the requests that one worker forwards to the daemon.
+
+Each request buffers at most one chunk of its body and two chunks of its reply.
+"""
 
 from __future__ import annotations
 
@@ -85,7 +88,7 @@ class ForwardedRequests:
 
 
 class _Request:
-    """One request, and the `BodySource` of its body."""
+    """One forwarded request. It also acts as the `BodySource` from which the S3 server reads the request body."""
 
     ready = False
 

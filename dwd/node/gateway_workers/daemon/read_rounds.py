@@ -2,7 +2,7 @@
 
 Invariants:
 * a worker gets only the index of a round that began after its request had arrived;
-* each shard of a request is answered once, and waits for no other shard;
+* a request may name several shards, and each shard gets one reply, independently of the others;
 * a round outlives the worker that caused it, because others share it.
 """
 
