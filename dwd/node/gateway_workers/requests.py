@@ -22,11 +22,11 @@ from dwd.runtime.observability.metrics import Audience, counter
 
 WAITING_MAX = 50_000
 BATCH_MAX = 500
-"""The size limit of one batch. Like WAITING_MAX, it counts records plus objects tracked to detect ransomware."""
+"""The most entries in one batch. As for WAITING_MAX, an entry is a record or an object tracked for ransomware."""
 FOLLOWED_MAX = 100
-"""An aggregate record is closed once it tracks this many objects."""
+"""The most objects that one aggregate record tracks. Further requests start a new record."""
 SAMPLE_EVERY = 4
-"""One in this many individual records keeps its content sample."""
+"""The sampling interval for requests that are not aggregated. Only one in this many keeps its content sample."""
 _FIELDS = (
     *("id", "address", "tls_version", "action", "bucket", "key", "version", "credential", "who", "role"),
     *("presigned", "size", "code", "refused", "unproven", "notes"),

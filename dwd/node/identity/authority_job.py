@@ -3,7 +3,7 @@
     make a new authority      stores its encrypted key in the control group; nodes trust it once they see it
     have all nodes trust it   waits even for nodes that are down, which would otherwise be locked out
     give operators time       dwctl updates its trusted CAs whenever it contacts the cluster
-    sign with it              one command of control, which names the nodes that were seen to trust it
+    sign with it              activates the new CA with one command, which lists the nodes known to trust it
     renew all nodes           each node issues itself a certificate from the new CA, without downtime
 
 The old CA stays trusted for existing operators and tokens until it is dropped. A crash at any point is safe:
@@ -102,7 +102,10 @@ class RotateAuthorityKind:
     def __init__(
         self, nodes: Nodes, ring: Keyring, clock: Clock, tell_regions: Callable[[], Awaitable[tuple[str, ...]]]
     ) -> None:
-        """`tell_regions` sends the trusted CAs to the other regions, and returns those that still lack them."""
+        """Creates the job kind.
+
+        `tell_regions` sends the trusted CAs to the other regions, and returns the regions that still lack them.
+        """
         self._nodes, self._ring, self._clock = nodes, ring, clock
         self._tell_regions = tell_regions
 

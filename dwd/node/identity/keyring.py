@@ -1,7 +1,8 @@
-"""Syncs this node's keyring from the control group, where a rotation stores it encrypted for this node alone.
+"""Updates this node's keyring from the control group. A rotation stores a copy there, encrypted for this node alone.
 
-The control group's log has the new keyring before any secret that needs it, so a node that catches up finds both.
-A request may arrive between the two, so the keyring checks here before it reports a missing key.
+The new keyring enters the control log before any secret that needs it, so a node that catches up finds both. A request
+may still see such a secret before the keyring is updated. The keyring therefore calls `refresh` before it reports a
+missing key.
 """
 
 from __future__ import annotations
@@ -26,7 +27,10 @@ class KeyringSync:
     """
 
     def __init__(self, *, identity: Identity, ring: Keyring, keep_at: Path | None, view: ControlView) -> None:
-        """`keep_at` is where the keyring is saved. It is None in a gateway worker, since the daemon saves it."""
+        """Registers `refresh` with the keyring.
+
+        `keep_at` is the file in which the keyring is saved. It is None in a gateway worker, since the daemon saves it.
+        """
         self._identity, self._ring, self._keep_at, self._view = identity, ring, keep_at, view
         self._seen = b""
         ring.set_refresh_callback(self.refresh)

@@ -1,11 +1,11 @@
 """The job "keyring.rotate", which creates a new cluster key and rewraps all other keys with it.
 
     make the new key      encrypts it for every node, and stores all copies with one atomic command
-    wrap keys anew        the authority's, secrets of access keys, keys of buckets and named keys: page by page
-    retire the old key    every node's ring without it, once nothing names it
+    wrap keys anew        rewraps the CA key, access key secrets, bucket keys and named keys, page by page
+    retire the old key    removes the old key from every node's keyring, once nothing is wrapped with it
 
-Objects are not touched: their data keys are wrapped by keys of buckets, named keys and customers. A node that is away
-finds its ring in control when it returns. A crash at any point is safe: an uncommitted key is discarded,
+Objects are not touched: their data keys are wrapped by keys of buckets, named keys and customers. A node that is down
+gets its keyring from the control group later. A crash at any point is safe: an uncommitted key is discarded,
 wrapped keys change by compare-and-swap, and old keys stay until the last command.
 """
 

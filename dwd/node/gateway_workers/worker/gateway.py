@@ -56,11 +56,14 @@ from dwd.runtime.workers import WorkerRunner
 REPORT_ITEMS_MAX = 200
 LOG_BYTES_MAX = MIB
 KEY_CHARACTERS_MAX = 200_000
-"""Limits the size of a heartbeat reply, together with REPORT_ITEMS_MAX and LOG_BYTES_MAX."""
+"""The most characters of object keys in one heartbeat reply.
+
+Together with REPORT_ITEMS_MAX and LOG_BYTES_MAX, it limits the reply's size.
+"""
 IDLE_HEARTBEATS = 5
-"""A worker counts as idle after this many heartbeats without a request. By then it has reported everything."""
+"""The number of heartbeats without a request after which a worker is idle. By then it has reported everything."""
 NO_NODE = NodeId(0)
-"""A worker holds no device and no replica, so nothing is local to it."""
+"""The node id that a worker uses for routing. It matches no node, because a worker has no devices or replicas."""
 
 
 class Gateway:

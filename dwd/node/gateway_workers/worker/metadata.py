@@ -75,6 +75,7 @@ class DaemonPeer:
         return decode_outcome(answer[1:]), bool(answer[0])
 
     async def answer(self, _node: NodeId, group: GroupId, query: Query[A], *, deadline: float) -> A:
+        """Runs the query through the daemon, and returns its result."""
         encoded = await self.call(Verb.ANSWER, group, codec.encode_question(query), deadline=deadline)
         result: A = codec.decode_answer(encoded)
         return result
@@ -148,6 +149,7 @@ class DaemonFreshness(Freshness):
         self._daemon = daemon
 
     async def ensure(self) -> None:
+        """Asks the daemon to confirm that the control state is fresh. Raises Unavailable if it is stale."""
         asked, asked_unix_ms = self._clock.monotonic(), self._clock.unix_ms()
         (age,) = AGE.unpack(await self._daemon.call(Verb.CONFIRM, CONTROL_GROUP))
         self._confirmed = asked - age, asked_unix_ms - round(age * 1_000)

@@ -15,7 +15,11 @@ from dwd.runtime.tasks import Tasks
 
 
 class WorkerMiddleware(Middleware):
-    """Sends checked requests to the daemon at once. Others wait in `finished` for the next heartbeat."""
+    """The middleware of a worker, which delegates to the daemon.
+
+    Requests that need checks or auditing are reported to the daemon at once. The others are collected in `finished`
+    until the next heartbeat.
+    """
 
     def __init__(self, line: IpcClient, tasks: Tasks, is_checked: Callable[[Request], bool]) -> None:
         super().__init__()

@@ -1,7 +1,7 @@
 """Sends a worker's encoded commands to the daemon in batches, so the daemon's cost is per batch.
 
-A command leaves at once if its group has no batch in flight. Otherwise it gathers with others until a batch is
-answered, its own is full, or GATHER_SECONDS have passed.
+A command is sent at once if its group has no batch in flight. Otherwise it joins the next batch. That batch is sent
+when an earlier batch is answered, when it is full, or after GATHER_SECONDS.
 
 Invariants:
 * each command keeps its own session sequence, so a batch that is sent again repeats none of them;
@@ -31,9 +31,9 @@ from dwd.runtime.tasks import Tasks
 
 GATHER_SECONDS = 0.1
 BATCH_BYTES = 256 * KIB
-"""A batch is sent once it has this many bytes. A larger command must be sent alone."""
+"""The size at which a batch is sent without further waiting. A larger command must be sent alone."""
 DEADLINE_SPREAD_SECONDS = 1.0
-"""Commands whose deadlines lie further apart do not share a batch."""
+"""How far a command's deadline may differ from that of a batch's first command for it to join the batch."""
 
 Send = Callable[[GroupId, bytes, float], Awaitable[tuple[Outcome, bool]]]
 """A callback that makes the daemon run `Router.propose`."""

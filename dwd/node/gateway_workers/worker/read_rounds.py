@@ -1,10 +1,10 @@
 """Batches a worker's shard reads, so that the daemon handles one ReadIndex request per batch.
 
-The reads that arrive while a shard's request is under way share the next. No read waits for a timer.
+Reads that arrive while a shard's request is in flight share the next request. No read waits for a timer.
 
 Invariants:
 * a read gets only the answer to a request that was sent after the read had begun;
-* each shard has at most one request under way, so an answer needs no number;
+* each shard has at most one request in flight, so replies need no request id;
 * clocks only decide when to give up, never what a read may see.
 """
 

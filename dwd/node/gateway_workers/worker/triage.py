@@ -1,7 +1,7 @@
 """Decides which requests a worker handles itself: frequent operations that need no other region or backup.
 
-Invariant: if a bucket changes after this decision, the request needs a component that the worker lacks, and the client
-is told to retry. It is never served at a weaker consistency level.
+Invariant: a request is never served at a weaker consistency level. A bucket may change after the decision, so that the
+request needs a component that the worker lacks. The client is then told to retry.
 """
 
 from __future__ import annotations
@@ -88,6 +88,7 @@ class Triage:
         return bool(jobs) and any(job.kind == RESTORE for job in jobs)
 
     async def find(self, *_: object, **__: object) -> None:
+        """Always raises Unavailable, so that the client retries. Only the daemon can look up objects in a backup."""
         raise Unavailable("restore.not_here_yet", "a restore has just started", hint="retry the request")
 
     async def cover(self, *_: object, **__: object) -> bool:
