@@ -1,4 +1,4 @@
-"""Builds the worker that runs jobs on this node. `feature_host` gives it their kinds."""
+"""Builds the worker that runs jobs on this node. `feature_host` registers the job kinds with it."""
 
 from __future__ import annotations
 

@@ -49,7 +49,7 @@ LASTS = timedelta(days=1)
 BEHIND = timedelta(minutes=10)
 """How far the clock may be behind the control group's last change, to allow for clock skew."""
 SILENT_MAX = timedelta(days=400)
-"""After a longer downtime, the operator must confirm that the clock is right."""
+"""The longest downtime that is accepted without the operator confirming that the clock is right."""
 NO_COPY = "use another node that has been a member of the cluster for some time"
 
 

@@ -39,7 +39,7 @@ from dwd.runtime.worker import Progress
 LOOK_SECONDS_MAX = 60.0
 LOOKS_PER_LIFE = 12
 RECOVERED_SECONDS_MIN = 6 * 3_600.0
-"""A recovered certificate is renewed this long before it expires, even if the cluster has not been reached."""
+"""How long before its expiry a recovered certificate is renewed even without contact to the cluster."""
 
 RENEWALS = counter(
     "dwd.node.certificate.renewals",
@@ -69,7 +69,7 @@ class CertificateWorker:
         names: tuple[str, ...],
         recovered_since: Callable[[Credential], datetime | None],
     ) -> None:
-        """`lasting` and `names` are the lifetime and host names of new certificates.
+        """Creates the worker. `lasting` and `names` are the lifetime and host names of new certificates.
 
         `recovered_since` returns the start of a certificate's validity if `dwd recover-identity` issued it.
         """
@@ -146,8 +146,9 @@ class CertificateWorker:
     def _should_delay(self) -> bool:
         """Returns whether to delay the renewal, because a wrong clock would produce an unusable certificate.
 
-        While there is time, the node first compares clocks with its peers. After a recovery, it first reaches the
-        cluster. Raises Unavailable if its clock is known to be wrong.
+        Unless expiry is near, renewal waits until the node has compared its clock with its peers' clocks. After an
+        identity recovery, it waits for contact with the cluster instead. Raises Unavailable if the clock is known to be
+        wrong.
         """
         status = self._clock_status()
         if status.off:

@@ -1,6 +1,6 @@
 """Keeps the control group's record of this node's addresses and devices up to date.
 
-A layout follows the devices that are members: the leader of control plans and applies a new one, by compare-and-swap,
+The layout depends on this record. The control group's leader plans a new layout, and applies it by compare-and-swap,
 when a device is added or lost. Devices that are merely down stay in it, and their writes are handed off to others.
 """
 
@@ -29,8 +29,10 @@ NOT_CONFIGURED = "not found in any directory that its node's settings list"
 
 @frozen
 class LocalDevice:
-    """A device directory of this node. `failed` says why it is out of service, `suspect` why it may lack fragments
-    that it should hold; `given_up` are the ids of devices that were here before and whose data can be rebuilt.
+    """The state of one of this node's devices, as reported to the control group.
+
+    `failed` says why the device is out of service. `suspect` says why it may be missing fragments. `given_up` lists
+    devices that its directory held earlier and whose data can be rebuilt.
     """
 
     device: DeviceId

@@ -1,7 +1,7 @@
 """Resolves node addresses and authorizes callers, from the local control state.
 
-Until that exists, it uses the join reply, which is saved in peers.json. A newer address that a node announced itself
-takes precedence (`dwd.net.discovery`).
+A node without control state uses the addresses that it received when joining, which are saved in peers.json. A newer
+address that a peer announced itself takes precedence (`dwd.net.discovery`).
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Detects that this node was removed from its cluster, and keeps it from running again.
 
-Others refuse its certificate from the moment they know of the removal, so the news may never reach its own
+Peers reject a removed node's certificate as soon as they learn of the removal, so the change may never reach its own
 control state. A node without peer contact asks its known peers, which answer `node.removed` if it was removed. It then
 records the removal and exits, and exits again at every start:
 
@@ -27,7 +27,7 @@ from dwd.runtime.worker import UNTIL_CHANGE, Progress
 FORMAT = 1
 REMOVED = "node.removed"
 SILENCE_SECONDS = 3.0
-"""After this long without contact to any peer, a node asks whether it was removed."""
+"""How long a node goes without contact to any peer before it asks whether it was removed."""
 ASK_SECONDS = 2.0
 ASKED_MAX = 3
 """The number of peers asked per round. The next round asks the following ones."""

@@ -1,7 +1,8 @@
-"""Detects an outdated data_dir that was started while the disks with the copy were absent.
+"""Detects that the node ran on an outdated data_dir while the disks with the newer metadata copy were absent.
 
-Such a start adds log entries, after which data_dir no longer looks old. So it first records the downtime: the period
-from the last entry to the start. A copy with an entry from that period has changes that data_dir lacks.
+Such a run appends log entries, after which data_dir no longer looks old. A node that starts without all its disks
+therefore first records its apparent downtime, from its last log entry until now. If a copy has an entry from that
+period, the copy has changes that data_dir lacks.
 """
 
 from __future__ import annotations

@@ -18,7 +18,10 @@ _log = structlog.get_logger("dwd.node")
 
 
 def supersede_if_fenced(context: NodeContext) -> None:
-    """Marks the copies as superseded if this node is fenced. It blocks. Call it after the worker has stopped."""
+    """Marks this node's metadata copies as unusable if its cluster was recovered without it.
+
+    This call blocks. Call it only after the copy worker has stopped.
+    """
     try:
         context.epochs.require_unfenced()
     except SafetyRefused:

@@ -1,11 +1,11 @@
-"""The manifest, which says what a device's copy of the metadata consists of. Replacing it commits a change.
+"""Defines the manifest, which lists the files of a device's metadata copy. Replacing the manifest commits a change.
 
     DEVICE/metadata/manifest    u32 CRC-32C of the rest | u8 format = 1 | a `Manifest` as JSON       big-endian
     DEVICE/metadata/NUMBER      a snapshot of one database, or log entries of all groups
 
 The manifest is not encrypted, so that a node without its key can tell that a copy exists.
 
-Invariant: all groups of a manifest are at the positions that they had at one instant.
+Invariant: the log positions of all groups in a manifest were captured at the same instant.
 """
 
 from __future__ import annotations
@@ -59,9 +59,10 @@ class Origin:
 
 @frozen
 class GroupCopy:
-    """One group: its state at log index `start`, and the entries from there to `index`.
+    """The copy of one Raft group: a base state at log index `start`, plus the log entries up to `index`.
 
-    That state is the `snapshot`. A new shard has none at first, and is derived from the parents of its `origin`.
+    The base state is `snapshot`. A newly split or merged shard has no snapshot yet, so its base state is derived from
+    the parent shards in `origin`.
     """
 
     group: GroupId
@@ -78,7 +79,10 @@ class GroupCopy:
 
 @frozen
 class Manifest:
-    """Describes a copy with every change acknowledged before `unix_ms`. Without groups, it has only the identity."""
+    """Describes one device's metadata copy, which contains every change acknowledged before `unix_ms`.
+
+    If `groups` is empty, only the node's identity can be restored from it.
+    """
 
     cluster: ClusterId
     node: NodeId
@@ -90,7 +94,7 @@ class Manifest:
     devices: tuple[DeviceId, ...]
     """The devices that may hold a newer copy."""
     superseded: bool
-    """The node stopped keeping a copy, so this one and all older ones must not be restored."""
+    """Whether the node has stopped keeping a copy. If so, neither this copy nor an older one may be restored."""
     node_files: bytes
     """Encrypted `NodeFiles`."""
     groups: tuple[GroupCopy, ...]
