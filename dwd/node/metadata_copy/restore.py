@@ -2,7 +2,7 @@
 
 Invariants:
 * it changes no copy, and replaces neither an identity nor a database;
-* each directory counts only once its marker is there, which is written last. An interrupted restore is run again.
+* a directory counts as restored only when its marker, written last, exists. An interrupted restore can be repeated.
 """
 
 from __future__ import annotations
@@ -45,9 +45,10 @@ from dwd.runtime.system_errors import translate_os_error
 
 ACTION = "node:RestoreMetadata"
 OUTDATED_SECONDS = 3600.0
-"""Restoring a copy that is this much older than the devices' last write requires --force.
+"""How much older than the devices' last write a copy may be before restoring it requires --force.
 
-A backup may be newer, and the restored node deletes fragments that its metadata does not list.
+Such a restore is risky, because the node deletes fragments that its metadata does not list. A backup may also be newer
+than the copy.
 """
 _KEY_HINT = f"pass --key with your copy of this node's identity_dir/{identities.SEALING_FILE}"
 
