@@ -42,7 +42,9 @@ class Fleet(Protocol):
         """
         ...
 
-    async def spaces(self) -> Mapping[DeviceId, Space]: ...
+    async def spaces(self) -> Mapping[DeviceId, Space]:
+        """Fetches the free, used and total space of each device."""
+        ...
 
     async def troubles(self) -> tuple[str, ...]:
         """Returns the reasons why the cluster is unhealthy. The result is empty if it is healthy."""

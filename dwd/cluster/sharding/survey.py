@@ -18,7 +18,9 @@ ASKED_AT_ONCE = 32
 class Reporters(Protocol):
     """Fetches reports from any node's `Gauges`. Calls time out within seconds and raise RPC errors."""
 
-    async def tell(self, node: NodeId, groups: Collection[GroupId], *, keys: bool) -> Sequence[Report]: ...
+    async def tell(self, node: NodeId, groups: Collection[GroupId], *, keys: bool) -> Sequence[Report]:
+        """Fetches a node's reports on these shards, with the load by key if `keys` is set."""
+        ...
 
 
 class ShardSurvey:

@@ -101,6 +101,7 @@ class Triage:
             await self.find()
 
     async def has_unplaced(self, *_: object, **__: object) -> bool:
+        """Returns whether objects may still await restoring. This is assumed during any unfinished restore."""
         return await self.cover()
 
     def _is_regional(self, federation: Federation, row: BucketRow) -> bool:
