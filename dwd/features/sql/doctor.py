@@ -19,7 +19,10 @@ RISKS = (
     (advice, ("no-new-privileges",), "they can gain privileges", _PRCTL),
     (advice, ("no-forks",), "they can start processes", _PRCTL),
 )
-"""The severity, the protections that must all be missing, the effect, and the command that helps."""
+"""The risks to report. Each has a severity, the protections that prevent it, its effect, and a diagnostic command.
+
+A risk is reported only if all of its protections are missing.
+"""
 
 
 @check(

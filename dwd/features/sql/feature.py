@@ -1,4 +1,4 @@
-"""Answers SQL over files in buckets and over the cluster's own state."""
+"""Declares the SQL feature, which runs queries on files in buckets and on the cluster's own state."""
 
 from dwd.api.admin.kinds.declaration import KINDS
 from dwd.api.plugins.access import EVERYBODY, OPERATE, READ, READ_OR_NODE, Access

@@ -18,7 +18,7 @@ from dwd.features.sql.core.read_options import validate_read_options
 
 CHARACTERS_MAX = 16 * KIB
 _BRACKETS_MAX = 100
-"""YAML's parser slows down with the depth of brackets."""
+"""The maximum number of opening brackets in an option's value. Deep nesting makes the YAML parser slow."""
 
 
 def parse_options(form: Format, typed: Mapping[str, str]) -> tuple[tuple[str, Option], ...]:

@@ -43,7 +43,7 @@ LOOK_SECONDS = 0.025
 PROGRESS_SECONDS = 0.25
 _FIELDS = ("sqlstate", "position")
 _HIDE_FILES = frozenset({Protection.OWN_USER, Protection.EMPTY_ROOT, Protection.LANDLOCK})
-"""Any one of these protections hides the node's keys from a worker."""
+"""The protections that hide the node's files, including its keys, from a worker. Any one of them is enough."""
 
 Judge: TypeAlias = Callable[[tuple[InjectionFinding, ...]], None]
 

@@ -1,7 +1,9 @@
-"""Implements a node's `Engine`. Every query gets a fresh process, and two spares are kept ready (ADR 0124).
+"""Implements a node's query `Engine` as a pool of worker processes (ADR 0124).
 
-Invariants: a node that runs no queries has no query process and no timer. A worker is consumed only once it is ready.
-Queries that are canceled immediately therefore cannot request workers faster than the template forks them.
+Every query gets a fresh process, forked from a template process. Two spare workers are kept ready.
+
+Invariants: a node that runs no queries has no query process and no timer. A query that is canceled before its worker is
+ready returns that worker to the pool. Such queries therefore cannot use up workers faster than the template forks them.
 """
 
 from __future__ import annotations
@@ -31,9 +33,12 @@ from dwd.runtime.tasks import Tasks
 
 IDLE_SECONDS = 300.0
 SPARES = 2
-"""With two spare workers, a replacement is forked after a query ends, so it does not compete with that query."""
+"""The number of unused workers to keep ready.
+
+With two, the pool can delay forking a replacement until a query has ended, so the fork does not slow that query.
+"""
 START_SECONDS = 30.0
-"""A template process that takes this long to fork a worker is considered hung, and is replaced."""
+"""The timeout for forking a worker. A template process that exceeds it is considered hung, and is replaced."""
 KEPT_FREE_BYTES = 2 * GIB
 """The disk space that spill files must leave free, because the same disk holds the node's metadata."""
 

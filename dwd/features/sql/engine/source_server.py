@@ -18,7 +18,10 @@ OPEN_SCANS_MAX = 64
 
 
 class SourceServer:
-    """Serves one worker. A socket carries one request at a time, so the number of sockets bounds its concurrency."""
+    """Serves the data requests of one worker.
+
+    Each socket carries one request at a time, so the number of sockets limits how many requests run at once.
+    """
 
     def __init__(self, sources: Sources, scanned_bytes_max: int) -> None:
         self.scanned_bytes = 0

@@ -23,7 +23,10 @@ from dwd.runtime.processes import is_zombie, wait_for_exit
 
 EXIT_SECONDS = 5.0
 _INHERITED = ("LD_LIBRARY_PATH", "PYTHONDONTWRITEBYTECODE")
-"""Environment variables that the interpreter may need to start. The template then clears these too."""
+"""The environment variables passed to the template process, because Python may need them to start.
+
+The template clears them once it is running.
+"""
 
 
 @frozen
@@ -39,7 +42,8 @@ class Worker:
 class Template:
     """Starts the template process and sends it commands.
 
-    No command has a reply, so none can be cancelled half-way, and none waits for the template to be ready.
+    Commands have no replies. Sending a command therefore cannot be canceled halfway, and never waits for the template
+    to finish starting.
     """
 
     def __init__(self, directory: Path, *, low_priority: bool) -> None:
@@ -92,7 +96,10 @@ class Template:
             channel.close()
 
     def hang_up(self) -> None:
-        """Makes the template end its workers, clean up and exit. The death of the daemon does the same."""
+        """Closes the control socket, which makes the template kill its workers, clean up and exit.
+
+        The same happens if the daemon dies.
+        """
         self._control.close()
 
     async def close(self) -> None:

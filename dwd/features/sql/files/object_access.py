@@ -58,7 +58,7 @@ class ObjectAccess:
         await self.objects.bucket(caller, glob.bucket, action=Action.LIST_BUCKET, deadline=self._new_deadline())
 
     async def list_first_keys(self, bucket: str, prefixes: Sequence[str]) -> list[str]:
-        """Returns the first key below each prefix that has one.
+        """Returns the first key under each prefix. Prefixes without keys are skipped.
 
         Hazard: it lists with the cluster's rights, and is not audited. The keys must not reach a caller.
         """
@@ -130,9 +130,9 @@ class ObjectAccess:
 
 
 def caller_of(requester: Requester, clock: Clock, parameters: Mapping[str, str] | None = None) -> Caller:
-    """Returns the caller with the current time and `parameters`, for policy evaluation.
+    """Returns the `Caller` against which policies are evaluated, with the current time and `parameters` filled in.
 
-    Conditions such as s3:prefix use the parameters of this access, never those of the query's own URL.
+    Conditions such as s3:prefix must see the parameters of this listing or read, never those of the query's own URL.
     """
     return replace(
         requester.caller, facts=replace(requester.caller.facts, query=parameters or {}, unix_ms=clock.unix_ms())

@@ -38,7 +38,7 @@ OPEN_MAX = 32
 JUDGED_SECONDS = 1.0
 MATCH_STEPS_A_PIECE = 2_000
 _KEY_STEPS = 10
-"""The fixed cost of a key, in addition to matching it, measured in `Pattern` steps."""
+"""The fixed cost of processing a listed key, in `Pattern` steps. The cost of matching the key is added to it."""
 _FOLDER_HINT = "to read the files in a folder, use read('bucket/folder/**')"
 _HIDDEN_HINT = "wildcards skip markers such as _SUCCESS; write their first character, as in 'bucket/folder/_*'"
 
@@ -152,7 +152,7 @@ class QueryFiles:
             raise
 
     async def _find_one(self, bucket: str, key: str) -> File:
-        """Opens and pins an exact key, which requires no list permission."""
+        """Opens the object with this exact key and pins its version. This requires no permission to list the bucket."""
         if (pinned := self._pinned.get(f"{bucket}/{key}")) is None:
             authorized_at = self._clock.monotonic()
             try:

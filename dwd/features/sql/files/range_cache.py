@@ -16,7 +16,10 @@ from dwd.runtime.files import Buffer
 UNUSED_SECONDS = 60.0
 PINNED_RATIO_MAX = 1.5
 ENTRY_BYTES = 2_048
-"""The memory overhead of a cache entry with the longest key. Charging it per entry bounds the number of tiny ranges."""
+"""The memory overhead counted for each cache entry, assuming the longest key.
+
+Counting it limits how many tiny ranges the cache can hold.
+"""
 
 
 def compact(pieces: Sequence[Buffer]) -> Buffer:

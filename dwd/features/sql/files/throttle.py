@@ -23,16 +23,22 @@ from dwd.runtime.budget import LEND_SECONDS, ByteBudget
 from dwd.runtime.pacing import Pacer
 
 ROOM_BYTES = READING_BYTES_MAX // 2
-"""All queries of a node together fetch this much at a time. The other half of the memory budget is left to clients."""
+"""The most bytes that all queries of a node may be fetching at once.
+
+It is half of the memory budget for reads. The other half is left to storage clients.
+"""
 SMALL_PIECE_BYTES = 256 * KIB
 SECONDS_A_REQUEST = 0.02
-"""Each request throttles queries for this long. From 50 requests a second on, they are always throttled."""
+"""How long each client request throttles queries. At 50 or more requests a second, queries are always throttled."""
 AHEAD_SECONDS_MAX = 1.0
-"""The most throttling time that can accumulate. Gateway workers report their requests once a second."""
+"""The most throttling time that can accumulate. It matches the interval at which gateway workers report requests."""
 PASSING_ON_SECONDS = 0.000_5
 """The assumed extra cost of sending a piece to the worker."""
 WORK_SECONDS_MAX = 0.05
-"""Caps the work time used for pacing. A slower piece waited for a disk or remote tier, and needs no longer pause."""
+"""The upper limit on the read time from which the next pause is calculated.
+
+A read that took longer was waiting for a disk or a remote tier, which is no reason for a longer pause.
+"""
 QUERY_ACTIONS = "sql:"
 """The prefix of action names in requests made by queries. Such requests do not throttle other queries."""
 

@@ -45,7 +45,10 @@ OPTIONS_VERSION = 19
 _WITH_OPTIONS = " with options"
 VIEWS_MAX = 200
 VIEWS_BYTES_MAX = 384 * KIB
-"""Keeps all views within the single page of records that a query reads from the local control state."""
+"""The maximum total size of all views. They must fit in one page of records.
+
+A query reads only one page from the local copy of the control group's state.
+"""
 COLUMNS_BYTES_MAX = 32 * KIB
 """A view that is larger than this is stored without its columns."""
 
@@ -175,7 +178,10 @@ class Views:
             await self._record_event("dropped", entry.view, by)
 
     async def list_visible(self, requester: Requester, in_scope: Callable[[str], bool]) -> tuple[View, ...]:
-        """Returns the views that the requester may see, using the local control state. `in_scope` filters buckets."""
+        """Returns the views that the requester may see, from the local copy of the control group's state.
+
+        A view is included only if `in_scope` accepts the name of its bucket.
+        """
         views = []
         for entry in self._records.read_local(self._meta.view):
             view, glob = _from_stored(entry.value).view, _glob(entry.value.view.pattern)
@@ -193,7 +199,10 @@ class Views:
         return view if show_columns else replace(view, columns=())
 
     async def list_unreadable(self, requester: Requester, views: Collection[View]) -> list[str]:
-        """Returns the names of the views for which the requester may read neither the prefix nor the pattern."""
+        """Returns the names of the views whose files the requester may not read.
+
+        A view counts as readable if the requester may read its key prefix, or its whole pattern taken as a key.
+        """
         names = []
         for view in views:
             glob = _glob(view.pattern)
