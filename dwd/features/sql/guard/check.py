@@ -120,7 +120,11 @@ def number_parameters(found: Sequence[Token]) -> Iterator[Edit]:
 
 
 def order_parameters(written: Iterable[str]) -> tuple[str, ...]:
-    """Returns distinct parameter names. Numbers are sorted; other names keep their first spelling and order."""
+    """Returns the parameter names without duplicates, ignoring case.
+
+    If all names are numbers, they are sorted numerically. Otherwise each keeps the spelling and position of its first
+    use.
+    """
     names: dict[str, str] = {}
     for name in written:
         names.setdefault(fold_case(name), name)

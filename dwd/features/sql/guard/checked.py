@@ -1,4 +1,4 @@
-"""Defines the guard's input and output: a dialect's extra names, and a validated statement."""
+"""Defines `Vocabulary`, the extra names that the SQL guard allows, and `Checked`, a statement that it has accepted."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ class Checked:
     relations: frozenset[tuple[str, ...]]
     """The dialect's extra tables, from `Vocabulary.relations`, that the query refers to."""
     edits: tuple[Edit, ...]
-    """The edits are in the order of the text, and do not overlap."""
+    """The edits that turned the caller's text into `text`. They are sorted by position, and do not overlap."""
 
     def position(self, offset: int) -> int:
         """Turns a byte offset into `text`, as DuckDB's errors give it, into a position in the caller's text."""

@@ -1,8 +1,8 @@
-"""Checks every table and function in DuckDB's syntax tree, and collects the sources of a query.
+"""Checks every table and function in DuckDB's syntax tree, and collects the tables and views that a query reads.
 
-Hazard: if this module took a name for a WITH query while DuckDB took it for a table, that table would go unchecked.
-This module therefore follows DuckDB's scoping exactly. A WITH query is visible after its definition, and in its own
-recursive part.
+Hazard: references to WITH queries are not checked. If this module mistook a real table for a WITH query, that table
+would escape the check. This module therefore follows DuckDB's scoping exactly. A WITH query is visible after its
+definition, and in its own recursive part.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class Names:
         self.sources: dict[str, Table | View] = {}
         self.relations: set[Path] = set()
         self.qualified: set[Path] = set()
-        """The tables and views that are written with a qualifier of the dialect."""
+        """The tables and views that the query names with a dialect-specific schema, such as PostgreSQL's `public`."""
         self.reads: list[Node] = []
         self.urls: list[Node] = []
         """The tables that are written as 's3://bucket/key'."""

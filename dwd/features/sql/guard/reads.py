@@ -1,4 +1,7 @@
-"""Takes calls of `read(...)` and URLs out of a query. Their patterns and options go to the binder as values."""
+"""Replaces each `read(...)` call and file URL in a query with the name of a view.
+
+The patterns and options are passed as values to the code that creates those views.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,7 @@ from dwd.features.sql.guard.tokens import Token, fold_case
 READS_MAX = 64
 PATTERNS_MAX = 1000
 URL_READ = "url#"
-"""The name prefix of reads that are written as URLs."""
+"""The prefix of the generated view name for a table that is written as a URL."""
 _BEFORE_A_BARE_TABLE = frozenset({"desc", "describe", "show", "summarize", "table"})
 """Keywords after which a table can have no alias. DuckDB's tree gives no position for such a table."""
 _STEM = re.compile(r"/([\w -]{1,200})\.[^/]*\Z")
@@ -122,7 +125,10 @@ def _has_type(value: Value, kind: Node) -> bool:
 
 
 def _evaluate(node: Node, values: Mapping[str, Value], position: int) -> Value:
-    """Returns the value of a literal, a parameter, or a list or struct of those. A struct becomes pairs."""
+    """Returns the value of a literal, a parameter, or a list or struct of literals and parameters.
+
+    A struct is returned as a tuple of (name, value) pairs.
+    """
     if node["class"] == "PARAMETER":
         return values[node["identifier"]]
     if node["class"] == "CAST" and _has_type(value := _evaluate(node["child"], values, position), node["type_expr"]):

@@ -168,7 +168,10 @@ IDIOMS = re2.compile(
 """Parts of legitimate queries that would look like attacks."""
 READS_CATALOGUE = re2.compile(rf" (?:{_CATALOGUE}|pg_\w+ )")
 FIRST_CLAUSE = re2.compile(r" (?:where|having|order by|group by|limit|offset) ")
-"""Matches the clauses in which applications insert values. Text before the first match is the application's own."""
+"""Matches the clauses into which applications paste values, such as WHERE.
+
+Text before the first match is assumed to come from the application, not from an attacker.
+"""
 
 BREAKS_OUT = re2.compile(
     rf"^ (?:\w+ )?{_CLOSE}(?:as \w+ |in boolean mode \) )?"

@@ -1,4 +1,5 @@
-"""Reduces SQL, or a fragment of it, to its skeleton. Spacing, case, comments and the values of literals drop out.
+"""Normalizes SQL, or a fragment of it, into a "skeleton" that injection signatures are matched against. Differences in
+spacing and case are removed, as are comments and the values of literals.
 
 A skeleton is tokens with one space before and after each. Words and signs are in lower case. Special symbols:
 
@@ -49,7 +50,7 @@ _IDIOMS = frozenset({"0", "1", "2"})
 _EVERYTHING = frozenset({"all", "any", "*", "$__all", "__all__", "(all)", "-1"})
 _SWITCHES = frozenset({"true", "false", "yes", "no", "y", "n", "on", "off", "none", "null"})
 _MEANINGFUL = re.compile(r"[A-Z]?[a-z]{2,}|[A-Z]{2,}|20[0-3][0-9]|[^-_ /]*+[-_ /].*+")
-"""Matches a word, a year or a date. Attack scanners use random letters and digits instead."""
+"""Matches a literal that a person might write: a word, a year or a date. Attack scanners use random characters."""
 _SYMBOLS = {Kind.STRING: "S", Kind.NUMBER: "N", Kind.PARAMETER: "P", Kind.QUOTED: "Q"}
 _SYNONYMS = {"&&": "and", "true": "TRUE", "false": "FALSE"}
 _LETTER_CODES = frozenset(str(ord(letter)) for letter in string.ascii_letters + string.digits)

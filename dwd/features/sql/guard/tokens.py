@@ -25,7 +25,7 @@ class Kind(Enum):
 
 
 class Token(NamedTuple):
-    """The characters of a text from `start` up to `end`."""
+    """A SQL token, with its start and end offsets in the text. The end is exclusive."""
 
     kind: Kind
     text: str

@@ -29,7 +29,7 @@ _SERIALIZE = "SELECT json_serialize_sql(?::VARCHAR, skip_null := true, skip_empt
 def parse(text: str, position: Callable[[int], int]) -> Node:
     """Returns the tree of one SELECT, and raises a DwError for any other text.
 
-    `position` turns a byte offset into the position that errors name.
+    `position` turns a byte offset into the position to report in an error.
     """
     try:
         ((written,),) = _get_connection().execute(_SERIALIZE, [text]).fetchall()

@@ -22,7 +22,7 @@ VALUE_CHARACTERS_MAX = 16 << 10
 VALUE_TOKENS_MAX = 200
 VALUES_MAX = 2000
 VALUES_CHARACTERS_MAX = 128 << 10
-"""The limit for all values of a statement together. Input beyond these limits is not inspected."""
+"""The most characters to inspect across all values of a statement. Input beyond any limit above is ignored too."""
 
 _QUERIES = (" select ", " explain ", " with ", " from ", " ( ")
 _SENTENCE_TOKENS = 8
@@ -30,8 +30,9 @@ _PROSE_WORDS = 3
 _OTHER_CLOSINGS = re.compile(r"^\w*+(?:`|\]|\$\$|\*/)")
 _PATTERN_END = re.compile(r"""\w*+%['"]""")
 _REQUEST = re.compile(r"(?:https?:)?/[^\s?]*+\?")
-"""Matches the start of a URL with a query string. SQL that compares a column with such a URL is searching a log for
-attacks.
+"""Matches the start of a URL with a query string.
+
+Such operands are not reported, because a query that compares a column with one is searching a log for attacks.
 """
 _PLAIN = re.compile(r"[\w./:@-]*+")
 
@@ -58,7 +59,10 @@ def _scan_operands(skeleton: Skeleton) -> set[Technique]:
 
 
 def _scan_script(statement: Statement) -> set[Technique]:
-    """Looks for statements that were injected after a value. Each later query is also inspected when it runs."""
+    """Returns the injection techniques found when the statement is scanned together with the text that follows it.
+
+    This detects extra statements that were injected through a value. Each later query is also inspected when it runs.
+    """
     if not statement.following:
         return set()
     skeleton = skeleton_of((statement.text + statement.following)[:TEXT_BYTES_MAX])
@@ -134,7 +138,7 @@ def _simulate_pasting(text: str) -> Iterator[str]:
 
 
 def _is_prose(skeleton: str) -> bool:
-    """Returns whether three consecutive non-keywords occur near the start, which is rare in SQL."""
+    """Returns whether the text looks like prose rather than SQL: three non-keywords in a row occur near its start."""
     run = 0
     for symbol in skeleton.split(maxsplit=_SENTENCE_TOKENS)[:_SENTENCE_TOKENS]:
         run = run + 1 if symbol.isalpha() and symbol.islower() and symbol not in KEYWORDS else 0
