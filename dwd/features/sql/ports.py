@@ -1,4 +1,4 @@
-"""The interfaces of a query: between an API and the service, the service and the engine, the engine and the data."""
+"""Defines the interfaces between the layers that run a query: the APIs, the service, the engine and the data."""
 
 from __future__ import annotations
 
@@ -26,7 +26,10 @@ class Requester:
     """The sender of a query, as authenticated by the API."""
 
     request: Request
-    """The original request. Each query, object read and table read passes the middleware as a derived request."""
+    """The API request that carried the query.
+
+    The query and each of its object and table reads go through the middleware as subrequests of this request.
+    """
     caller: Caller
     """The sender's identity for the object API."""
     role: Role | None
@@ -36,7 +39,10 @@ class Requester:
     scopes: tuple[TokenScope, ...] = ()
     """The scopes that restrict a user's token. Empty means unrestricted."""
     accesses: dict[tuple[str, ...], Callable[[], Awaitable[object]]] | None = None
-    """Callbacks that reauthorize each access of the query. An API that retains results collects them here."""
+    """A callback for each access that the query made, which checks that the access is still allowed.
+
+    Only an API that stores results for later fetching collects them. Otherwise this is None.
+    """
 
     def register_access(self, name: tuple[str, ...], judge: Callable[[], Awaitable[object]]) -> None:
         """Stores the callback `judge` that reauthorizes an access, if `accesses` is being collected."""
@@ -65,7 +71,7 @@ class Files(Protocol):
     """The objects that one query reads, with its caller's rights."""
 
     async def find(self, pattern: str) -> tuple[File, ...]:
-        """Returns the objects that match. Raises NotFound if none does, and PermissionDenied."""
+        """Returns the objects that match the pattern. Raises NotFound if there are none, and PermissionDenied."""
         ...
 
     async def read(self, path: str, offset: int, length: int) -> Buffer:
@@ -89,7 +95,10 @@ class Sources:
     files: Files
     tables: Tables
     charge: Callable[[int], None] = lambda _: None
-    """Called with the size of each range and page as it is read, so failed queries are charged too. It may raise."""
+    """Counts scanned bytes against the caller's usage. It may raise.
+
+    It is called for each file range and table page as that is read, so failed queries are charged too.
+    """
 
 
 class Engine(Protocol):

@@ -54,8 +54,9 @@ class Verb(StrEnum):
     MOVE = "MOVE"
     UNLISTEN = "UNLISTEN"
     UNLOCK = "SELECT 1"
-    """A call that releases all advisory locks, which pools send when they reclaim a connection. A dwd session holds no
-    such locks.
+    """A call of pg_advisory_unlock_all(), which connection pools send when they reclaim a connection.
+
+    It does nothing, because a dwd session holds no advisory locks.
     """
 
 
@@ -65,8 +66,11 @@ class Command:
     name: str = ""
     """The setting, savepoint, statement or portal. It is empty for ALL, and where the verb needs none."""
     value: str | None = None
-    """The value of SET, or None for DEFAULT. It is also the isolation of BEGIN, the object of DISCARD, and the
-    direction of FETCH and MOVE."""
+    """The command's argument, which depends on the verb.
+
+    For SET it is the new value, or None for DEFAULT. For BEGIN it is the isolation level. For DISCARD it is what to
+    discard. For FETCH and MOVE it is the direction.
+    """
     local: bool = False
     chain: bool = False
     binary: bool = False

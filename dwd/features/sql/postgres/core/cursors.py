@@ -15,7 +15,8 @@ from dwd.features.sql.postgres.core.portals import Portal, Steps
 
 
 def fetch(command: Command, portal: Portal, cursor: Portal, settings: Mapping[str, str], rows_max: int) -> Steps[None]:
-    """Runs FETCH or MOVE on `cursor`. The command's own `portal` is suspended after `rows_max` rows.
+    """Runs FETCH or MOVE on `cursor`. `portal` is the portal that executes the command itself, and is suspended after
+    `rows_max` rows.
 
     A `rows_max` of 0 means no limit.
     """

@@ -67,7 +67,7 @@ class Parse:
     name: str
     text: str
     oids: tuple[int, ...]
-    """The types of the first parameters. 0 means unspecified."""
+    """The type OIDs of the parameters, in order. 0 means unspecified, and trailing parameters may be left out."""
 
 
 @frozen

@@ -25,7 +25,10 @@ from dwd.features.sql.postgres.core.frontend import Bind, Cursor, decode_utf8, e
 from dwd.features.sql.postgres.core.types import BY_OID, NUMERIC_NEGATIVE, TEXT, PgType
 
 ELEMENTS_MAX, ARRAY_BYTES_MAX = 5_000, 256 * KIB
-"""The limits on all array parameters of one Bind together, because arrays are parsed on the event loop."""
+"""The most array elements and array bytes in one Bind message, across all parameters.
+
+They are limited because arrays are parsed on the event loop.
+"""
 NUMBER_CHARACTERS_MAX = 400
 BOOLEANS = {
     **dict.fromkeys(("t", "true", "y", "yes", "on", "1"), True),

@@ -23,7 +23,10 @@ from dwd.features.sql.postgres.core.settings import DEFAULTS, SETTINGS, timeout_
 from dwd.features.sql.postgres.core.types import BY_NAME, TEXT, type_of
 
 ROWS_COUNTED_MAX = 5_000
-"""The most rows counted in one step. Counting runs on the event loop, so a large batch takes several steps."""
+"""The most rows to walk over in one step when a batch is split at a row limit.
+
+This work runs on the event loop, so a large batch takes several steps.
+"""
 READ_AHEAD_BYTES = 256 * KIB
 """The bytes that a cursor prefetches when it is declared.
 
@@ -134,7 +137,10 @@ class Portal:
     hold: bool = False
     """Whether the portal is a cursor WITH HOLD."""
     depth: int = INNERMOST
-    """A rollback that leaves this many savepoints or fewer closes the cursor."""
+    """The number of savepoints that enclose the cursor, or COMMITTED or INNERMOST.
+
+    A rollback that leaves this many savepoints or fewer closes the cursor.
+    """
     _settings: Mapping[str, str] = field(default_factory=dict)
     """The session's settings when the query started."""
     _columns: tuple[Column, ...] | None = None

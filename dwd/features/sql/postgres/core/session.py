@@ -35,7 +35,10 @@ class Session:
     """One client's protocol state. The caller must finish the steps of each frame before passing the next."""
 
     def __init__(self, settings: Mapping[str, str], time_zones: Mapping[str, str]) -> None:
-        """`time_zones` maps lowercase names to the zones that SET TIME ZONE accepts in addition to UTC."""
+        """Starts a session with the initial `settings`.
+
+        `time_zones` holds the zones that SET TIME ZONE accepts in addition to UTC, keyed by lowercase name.
+        """
         self._transaction = Transaction(settings, time_zones)
         self._statements: dict[str, Prepared] = {}
         self._portals: dict[str, Portal] = {}

@@ -14,7 +14,7 @@ DATABASE, SCHEMA = "dwd", "public"
 PURPOSE = "dwd.purpose"
 INFER_TYPES = "dwd.infer_parameter_types"
 SERVER_VERSION = f"15.0 (dwd {VERSION})"
-"""Clients use this version to choose their catalog queries."""
+"""The PostgreSQL version reported to clients. They use it to choose their catalog queries."""
 VALUE_CHARACTERS_MAX = 256
 
 _ON, _OFF = "on|true|yes|1", "off|false|no|0"
