@@ -53,6 +53,6 @@ class PostgresOptions:
     """The connection limit, including those reserved for sign-ins and cancel requests."""
     idle_seconds: float = 3_600.0
     infer_parameter_types: bool = True
-    """Sessions begin with this value of the setting dwd.infer_parameter_types."""
+    """The initial value of the session setting dwd.infer_parameter_types."""
     choose_dialect: Callable[[], Dialect] = lambda: Dialect.POSTGRES
     """Returns the value of dwd.dialect for a session that begins now."""

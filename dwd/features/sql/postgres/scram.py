@@ -24,8 +24,9 @@ from dwd.runtime.threads import start_thread_pool
 
 PLAIN, BOUND = "SCRAM-SHA-256", "SCRAM-SHA-256-PLUS"
 ITERATIONS = 4_096
-"""The lowest iteration count that RFC 7677 allows. A secret has 238 random bits, so more iterations would add no
-protection.
+"""The number of key derivation iterations, which is the lowest that RFC 7677 allows.
+
+A secret has 238 random bits, so more iterations would add no protection.
 """
 KEPT_MAX = 1_024
 DERIVATIONS_MAX = 1
@@ -33,7 +34,7 @@ DERIVATIONS_MAX = 1
 _NAME = re.compile(",n=[^,]*")
 
 Keys = tuple[bytes, bytes]
-"""StoredKey and ServerKey."""
+"""The two keys that a SCRAM server derives from a secret: StoredKey and ServerKey."""
 
 
 class Exchange:
@@ -81,7 +82,7 @@ class Verifier:
     def __init__(self) -> None:
         self._kept: dict[tuple[bytes, str], Keys] = {}
         self._deriving = start_thread_pool(DERIVATIONS_MAX, "dwd-scram")
-        """A dedicated pool, because a derivation continues after its client disconnects."""
+        """The threads that derive keys. They have their own pool, because a derivation continues after a disconnect."""
 
     async def verify_proof(self, exchange: Exchange, final: str, secret: str | None) -> str | None:
         """Returns the server's last message, or None for a wrong proof. `secret` is None for an unknown key."""

@@ -25,7 +25,7 @@ from dwd.runtime.tasks import Tasks
 SESSIONS_SHARE = 0.75
 """The share of connections that sessions may use. The rest are reserved for sign-ins and cancel requests."""
 CALLER_SHARE = 0.5
-"""One user or operator's token gets at most this share of the sessions."""
+"""The largest share of the sessions that a single user, or a single operator token, may hold."""
 
 _log = structlog.get_logger("dwd.sql")
 

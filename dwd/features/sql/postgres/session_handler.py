@@ -30,13 +30,16 @@ from dwd.features.sql.postgres.sign_in import SignedInClient
 RUNS_MAX = 4
 """The limit on a session's unfinished queries. Each suspended portal holds a batch of rows."""
 STEPS_A_TURN = 32
-"""A pipeline or a script of commands lets other work run after this many steps."""
+"""The number of protocol steps after which a session yields to the event loop.
+
+This keeps a long pipeline or script from blocking other work.
+"""
 STEP_BYTES = 64
-"""This many bytes of a message count as one more step, because it is parsed on the event loop."""
+"""The number of message bytes that count as one extra step, because messages are parsed on the event loop."""
 
 
 class RunningQuery:
-    """A query that starts at the first call of `next_part`. Call `stop` in any case."""
+    """A query that starts at the first call of `next_part`. The caller must always call `stop`."""
 
     def __init__(self, answer: Answer) -> None:
         self._parts = _stream_parts(answer)
@@ -86,10 +89,13 @@ class SessionContext:
     accounts: Accounts
     clock: Clock
     logoff_seconds: Callable[[], float]
-    """How long a session may go without a query. It is infinite unless a framework of compliance asks for a limit."""
+    """Returns how long a session may go without a query. It is infinite unless a compliance framework sets a limit."""
     time_zones: Mapping[str, str] = field(default_factory=_time_zones)
     turn: asyncio.Lock = field(default_factory=asyncio.Lock)
-    """Serializes busy sessions, so that their work does not accumulate in one event loop iteration."""
+    """A lock that busy sessions hold while they yield to the event loop.
+
+    It makes them resume one at a time, so that their work does not pile up in one loop iteration.
+    """
 
 
 class SessionHandler:

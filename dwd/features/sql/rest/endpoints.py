@@ -72,9 +72,10 @@ FETCH = Operation(
 
 
 def sql_endpoints(queries: Queries, authenticator: Authenticator, pages: Pages) -> tuple[Endpoint, ...]:
-    """Returns the SQL endpoints.
+    """Returns the endpoints that run a query and fetch its pages.
 
-    The run endpoint needs no special effect: the query and its reads pass the middleware as separate requests.
+    The run endpoint declares no `Effect`, because the query and its reads go through the middleware as separate
+    requests.
     """
 
     async def run(exchange: Exchange) -> Reply:

@@ -33,17 +33,21 @@ KEPT_MAX = 1_024
 USER_KEPT_MAX = 4
 """The most results stored per user. A further result evicts that user's least recently used one."""
 KEPT_SECONDS = 300.0
-"""A result stays this long after each fetch."""
+"""How long a result is kept after each fetch."""
 STALLED_SECONDS = 30.0
-"""When the node is full, a result that is unused for this long may be evicted. Its owner must hold more bytes than the
-user who needs room.
+"""How long a result must be unused before it counts as stalled.
+
+A full node may evict a stalled result, but only if its owner stores more bytes than the user who needs room.
 """
 AGE_SECONDS_MAX = 900.0
 """A result's maximum lifetime, however often it is fetched. It matches the HIPAA logoff time."""
 JUDGED_SECONDS = 1.0
-"""An authorization stays valid this long, or as long as the check took if that is longer."""
+"""The minimum time between checks that a result's owner may still read its data.
+
+If a check took longer than this, its outcome is reused for as long as the check took.
+"""
 JUDGEMENT_BYTES = 1_024
-"""The estimated memory cost of remembering one access."""
+"""The estimated memory used by each stored callback that reauthorizes an access."""
 Accesses = Collection[Callable[[], Awaitable[object]]]
 _STREAM = "add LIMIT, or request a stream with `Accept: application/x-ndjson`"
 

@@ -20,7 +20,7 @@ from dwd.features.sql.rest.documents import columns_of, summary_of
 from dwd.runtime.files import Buffer
 
 PIECE_BYTES = MIB
-"""This much is encrypted and written in one turn of the event loop. A single row can be far larger."""
+"""The most bytes to encrypt and write in one event loop iteration. A single row can be far larger."""
 
 
 async def stream_result(answer: Answer, exchange: Exchange, *, arrow: bool) -> AsyncGenerator[Buffer, None]:

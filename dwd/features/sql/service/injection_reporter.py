@@ -33,7 +33,7 @@ PERIOD_SECONDS = 60.0
 EVENT_SECONDS = 5.0
 EVENT_KEPT_MS = 15 * 60 * 1000
 USERS_MAX = 64
-"""At most this many users get findings in a period. The queries of others are still recorded in the audit log."""
+"""The most users whose findings are reported in one period. Other users' queries are still in the audit log."""
 
 _log = structlog.get_logger("dwd.sql")
 
@@ -61,7 +61,7 @@ class InjectionReporter:
         self._reports: dict[str, _Report] = {}
         self._period_began = clock.monotonic()
         self._events: dict[str, RecordEvent] = {}
-        """Each user's event that the control group does not have yet."""
+        """The events waiting to be sent to the control group, at most one per user."""
 
     def is_exempt(self, request: Request) -> bool:
         """Returns whether the allow-list of intrusion detection exempts the caller from this detector."""

@@ -55,7 +55,10 @@ def parse_statement(text: str, start: int) -> Steps[tuple[Prepared, int]]:
 
 
 def _read_outer_tokens(text: str) -> Steps[tuple[list[Token], int]]:
-    """Returns the leading top-level tokens of the first statement, including outermost brackets, and where it ends."""
+    """Returns the first statement's leading top-level tokens, and the offset at which the statement ends.
+
+    The outermost parentheses are included, but the tokens inside them are not.
+    """
     outer: list[Token] = []
     depth = 0
     for count, token in enumerate(tokenize(text), 1):

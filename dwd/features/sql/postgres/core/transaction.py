@@ -13,7 +13,7 @@ SAVEPOINTS_MAX = 256
 
 
 class Status(Enum):
-    """Each value is the byte that ReadyForQuery carries."""
+    """The transaction status. Each value is the byte that ReadyForQuery carries."""
 
     IDLE = b"I"
     OPEN = b"T"

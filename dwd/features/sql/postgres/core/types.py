@@ -10,7 +10,7 @@ import re
 from dwd.base.frozen import frozen
 
 EPOCH_DAYS = 10_957
-"""Binary dates and timestamps count from 2000-01-01, which is this many days after 1970-01-01."""
+"""The days from the Unix epoch to 2000-01-01, which is the epoch of PostgreSQL's binary dates and timestamps."""
 EPOCH_MICROSECONDS = EPOCH_DAYS * 86_400_000_000
 NUMERIC_NEGATIVE = 0x4000
 
@@ -27,7 +27,7 @@ class PgType:
     """The name in SQL, such as "bigint" or "bigint[]"."""
     oid: int
     size: int
-    """The bytes of a binary value, or -1 where that varies."""
+    """The size of a binary value in bytes, or -1 if the size varies."""
     category: str
     duckdb: str
     """The type of DuckDB that holds its values."""
