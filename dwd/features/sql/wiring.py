@@ -50,6 +50,7 @@ _log = structlog.get_logger("dwd.sql")
 
 
 def workers(context: FeatureContext) -> tuple[Usage, InjectionReporter]:
+    """Returns the SQL feature's background workers. The query service must already be built."""
     return context.get(Usage), context.get(InjectionReporter)
 
 

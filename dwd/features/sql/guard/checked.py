@@ -17,7 +17,7 @@ Node: TypeAlias = dict[str, Any]
 
 @frozen
 class Vocabulary:
-    """The names that a SQL dialect adds to the catalog's names. All are in lower case."""
+    """The tables, functions and qualifiers that a SQL dialect allows beyond the catalog. All are in lower case."""
 
     qualifiers: frozenset[tuple[str, ...]] = frozenset()
     """The allowed qualifiers of a table or view, such as ("public",). The guard rewrites them to "main"."""

@@ -36,7 +36,7 @@ class Token(NamedTuple):
 
     @property
     def word(self) -> str:
-        """A word in lower case, or a sign. It is empty for all other tokens."""
+        """The lowercase text of an unquoted word, an operator or punctuation. It is empty for all other tokens."""
         return fold_case(self.text) if self.kind is Kind.WORD or self.kind is Kind.SIGN else ""
 
     @property

@@ -22,7 +22,10 @@ VALUE_CHARACTERS_MAX = 16 << 10
 VALUE_TOKENS_MAX = 200
 VALUES_MAX = 2000
 VALUES_CHARACTERS_MAX = 128 << 10
-"""The most characters to inspect across all values of a statement. Input beyond any limit above is ignored too."""
+"""The most characters to inspect across all values of a statement.
+
+Input that exceeds this limit or the ones above is not inspected.
+"""
 
 _QUERIES = (" select ", " explain ", " with ", " from ", " ( ")
 _SENTENCE_TOKENS = 8

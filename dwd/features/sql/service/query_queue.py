@@ -16,7 +16,10 @@ from dwd.features.sql.core.errors import Failure
 
 USER_WAITING_MAX = 64
 CROWDED = 256
-"""From this queue length on, only users with no waiting query may join, so a few users cannot fill the queue."""
+"""The queue length at which a user who already has a waiting query may add no more.
+
+This keeps a few users from filling the queue.
+"""
 WAITING_MAX = 512
 
 

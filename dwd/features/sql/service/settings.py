@@ -167,7 +167,7 @@ SETTINGS: tuple[AnySetting, ...] = (
 
 
 def limits_of(stored: Stored, node: NodeId) -> Limits:
-    """Returns what a query that starts now on this node may use."""
+    """Returns the resource limits for a query that starts now on this node."""
     return Limits(
         seconds=TIMEOUT.of(stored),
         memory_bytes=MEMORY.of(stored, node=node),

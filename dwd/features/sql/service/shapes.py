@@ -12,7 +12,10 @@ READ_CHARACTERS_MAX = 4_000
 """How much of a long statement is read. The limit is needed because redaction runs on the daemon's event loop."""
 CUT = "..."
 _MASKS = {Kind.STRING: "'?'", Kind.QUOTED: '"?"', Kind.NUMBER: "?", Kind.COMMENT: "/*?*/"}
-"""A quoted name is masked too, because people put strings into double quotes."""
+"""The replacement text for each kind of token that is redacted.
+
+Quoted names are masked too, because people mistakenly put strings in double quotes.
+"""
 _QUOTES = frozenset({Kind.STRING, Kind.QUOTED})
 _STATEMENT = re.compile(
     r"(?:[ (]|/\*\?\*/)*(?:"

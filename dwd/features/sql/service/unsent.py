@@ -21,10 +21,14 @@ from dwd.features.sql.service.open_query import OpenQuery
 USER_BYTES_MAX = 2 * BATCH_BYTES_MAX
 BYTES_MAX = 4 * BATCH_BYTES_MAX
 SMALL_BYTES = 2 * MIB
-"""Batches up to this size pass even when the node is full, so a few users cannot block ordinary queries."""
+"""The largest batch that is accepted even when the node's buffer is full.
+
+This keeps a few users from blocking ordinary queries.
+"""
 STALLED_SECONDS = 10.0
-"""When the node is full, a batch of this age may be evicted. Its owner must hold more bytes than the user who needs
-room.
+"""How long a batch must stay unsent before it counts as stalled.
+
+A full node may evict a stalled batch, but only if its owner holds more bytes than the user who needs room.
 """
 EVICTED = "the client did not fetch its rows, and their memory was needed for other queries"
 

@@ -39,7 +39,7 @@ class Charge:
 
 @frozen
 class Charges:
-    """What one run of a daemon has charged on one day."""
+    """The usage of each user on one day, as counted by one daemon process."""
 
     users: dict[str, Charge]
 
@@ -55,7 +55,7 @@ class Usage:
         self._copy, self._clock = copy, clock
         self._run = secrets.token_hex(8)
         self._own: dict[str, Charges] = {}
-        """What this run has charged on each day."""
+        """The usage that this daemon process has counted, by day."""
         self._unsaved: set[str] = set()
         self._trimmed_on = ""
         self._summed: object = None

@@ -69,7 +69,7 @@ class ObjectScan:
             for right, names in guarded.items()
             if (used := [name for name in scan.columns if name in names])
         }
-        """The requested columns that need more than list permission, by required permission."""
+        """The requested columns that need more than permission to list, grouped by the permission that they need."""
         self._requests: list[Request] = []
         """The requests that authorized the current key range."""
 
@@ -98,7 +98,10 @@ class ObjectScan:
         return sorted(name for name in names if ranges_contain(wanted, name))
 
     async def _admit_range(self, bucket: str, keys: Range) -> ScanObjects:
-        """Authorizes the listing and each further permission for the whole prefix, and returns the first query."""
+        """Authorizes the scan of a key range, and returns the metadata query for its first page.
+
+        It checks permission to list the range's whole prefix, and each further permission that the columns need.
+        """
         access, prefix = self._access, keys.prefix
         try:
             async with access.passing(

@@ -38,7 +38,7 @@ class Right(Enum):
 
 
 class Equivalent(NamedTuple):
-    """The admin API `method` that a scan corresponds to.
+    """Describes how a table scan is authorized and audited: like a call of the admin API `method`.
 
     A scan by a user, rather than an operator, has the same effect but is recorded under the name `action`.
     """
@@ -55,7 +55,10 @@ OF_RIGHTS: Mapping[Right, Equivalent] = {
     Right.HEAD_OBJECTS: Equivalent("Admin/StatObject", "sql:HeadObjects"),
     Right.READ_TAGS: Equivalent("Admin/GetObject", "sql:ReadTags", Need.READ),
 }
-"""No admin method returns tags, so they are treated as object content."""
+"""The equivalent admin API method for each kind of access.
+
+No admin method returns tags, so reading tags is treated like reading object content.
+"""
 
 
 def visible_tables(requester: Requester, tables: Iterable[Table]) -> tuple[Table, ...]:
@@ -72,7 +75,10 @@ def visible_tables(requester: Requester, tables: Iterable[Table]) -> tuple[Table
 
 
 class ScanGuard:
-    """Checks the access of one requester. Bucket policies are evaluated separately, with `caller`."""
+    """Checks that a requester's role and token allow its table scans.
+
+    It does not evaluate bucket policies. The scans do that themselves, using `caller`.
+    """
 
     def __init__(self, view: ControlView, middleware: Middleware, requester: Requester) -> None:
         self._middleware, self._requester = middleware, requester

@@ -1,4 +1,4 @@
-"""Answers the scans of one query's worker. Nothing in a request is trusted."""
+"""Serves a query worker's requests to scan system tables. Nothing in a request is trusted."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def all_tables() -> tuple[Table, ...]:
 
 
 class SystemTables:
-    """Implements `Tables`."""
+    """Scans the system tables with one requester's permissions. It implements `Tables`."""
 
     def __init__(self, context: FeatureContext, throttle: ReadThrottle, requester: Requester) -> None:
         self.tables = visible_tables(requester, all_tables())

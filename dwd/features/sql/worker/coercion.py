@@ -1,7 +1,7 @@
-"""Keeps DuckDB from changing a parameter to fit the type of its context.
+"""Keeps DuckDB's implicit casts from changing the value of a parameter.
 
-DuckDB casts a string to the type of the other operand, so "2.5" becomes 3 beside an integer, and an instant loses its
-time beside a date. Such a parameter gets a type that holds its value, or it is refused.
+DuckDB casts a string to the type of the other operand. So "2.5" becomes 3 next to an integer, and a timestamp loses its
+time next to a date. This module gives such a parameter a type that preserves its value, or rejects it.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ NUMBER = re.compile(r"\s*+[+-]?(\d[\d_]*+\.?[\d_]*+|\.\d++)([eE][+-]?\d{1,4})?\s
 _INSTANT = re.compile(r"\s*+\d{4}[-/]\d\d?[-/]\d\d?[T ]++\d")
 _RESOLUTIONS = {"DATE": 86_400_000_000, "TIMESTAMP_S": 1_000_000, "TIMESTAMP_MS": 1000}
 _RESOLUTIONS |= {"TIMESTAMP": 1, "TIMESTAMP_NS": 1}
-"""The microseconds between two values of each type without a time zone."""
+"""The resolution, in microseconds, of each date or timestamp type that has no time zone."""
 _TEXT = frozenset({"", "VARCHAR"})
 _EPOCH = dt.datetime(1970, 1, 1, tzinfo=dt.UTC)
 
@@ -48,7 +48,10 @@ def with_exact_parameters(connection: duckdb.DuckDBPyConnection, checked: Checke
 
 
 def _find_uses(typed: TypedTree, names: set[str]) -> dict[str, list[tuple[str, Node]]]:
-    """Returns each parameter's uses, as the type to which a string would be cast there and the enclosing node."""
+    """Returns the places where each named parameter is used.
+
+    Each use is a pair: the type to which DuckDB would cast a string there, and the enclosing syntax node.
+    """
     uses = defaultdict(list)
     for parent, _ in typed.scopes.order:
         columns = zip(*parent["values"], strict=False) if parent.get("type") == "EXPRESSION_LIST" else ()

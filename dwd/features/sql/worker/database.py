@@ -14,9 +14,15 @@ from dwd.features.sql.worker.files.system import SCHEME, FoundFiles
 from dwd.features.sql.worker.spills import DIRECTORY, Spills
 
 ACCOUNTED_SHARE = 0.7
-"""The share of a query's memory at which DuckDB spills. The rest is for what DuckDB does not count."""
+"""The share of a query's memory limit at which DuckDB starts spilling to disk.
+
+The rest is left for allocations that DuckDB does not track.
+"""
 POSTGRES_SETTINGS = "SET default_null_order = 'postgres'; SET ieee_floating_point_ops = false"
-"""NULL sorts as the largest value, and a division by zero or the root of a negative number is an error."""
+"""The SQL that makes DuckDB behave like PostgreSQL in two ways.
+
+NULL sorts as the largest value. Dividing by zero or taking the root of a negative number is an error.
+"""
 
 
 def connect(files: FoundFiles, spills: Spills) -> duckdb.DuckDBPyConnection:
