@@ -51,7 +51,7 @@ class Compiled:
     table_columns: tuple[str, ...] = ()
     """All columns of the scanned system tables, for error hints."""
     sampled: bool = False
-    """Whether columns were inferred from a sample, so that other files may have more."""
+    """Whether the columns were inferred from only some of the files. The other files may then have more columns."""
 
 
 def execute_query(query: Query, compiled: Compiled) -> None:

@@ -1,4 +1,4 @@
-"""Turns whatever ends a query in a worker into an error of `dwd.features.sql.core.errors`, without internals."""
+"""Converts a worker's exceptions to the errors of `dwd.features.sql.core.errors`, removing internal details."""
 
 from __future__ import annotations
 
@@ -56,11 +56,12 @@ _BY_WORDS = (
 _OF_A_FILE = re.compile(rf"{SCHEME}://|Parquet|TProtocolException|^CSV Error")
 """Matches file reader errors, which DuckDB reports as invalid input just like function errors."""
 _LAST_NAME = re.compile(r'"(?:[^"]*\.)?([^"]+)"')
-"""A name in double quotes, without its table."""
+"""Matches a name in double quotes, and captures it without its table qualifier."""
 _FAILED_CHECK = re.compile(r"""Could not convert string ['"]#(range|data): ([^'"]+)""")
-"""Matches a failed check of the PostgreSQL dialect.
+"""Matches the error from a runtime check that the PostgreSQL translation adds to a query.
 
-Such checks fail through a cast, because DuckDB neither moves error() nor lets a window use it.
+Such a check fails by casting its message, instead of calling error(). DuckDB does not move calls of error(), and does
+not let a window function use them.
 """
 _LOCKED = frozenset({"permission", "extension autoloading", "missing extension", "invalid configuration"})
 _CODING_ERRORS = (ImportError, AttributeError, NameError)
@@ -68,7 +69,10 @@ _CODING_ERRORS = (ImportError, AttributeError, NameError)
 
 
 def translate_failure(error: Exception, limits: Limits) -> tuple[DwError, str]:
-    """Returns the error for the caller and, if it is a bug, its origin for the log."""
+    """Returns the error to send to the caller, and a text for the log.
+
+    The text says where the exception was raised if it indicates a bug, and is empty otherwise.
+    """
     if isinstance(error, DwError) and error.code in CODES:
         return error, ""
     if isinstance(error, MemoryError):

@@ -1,4 +1,4 @@
-"""An Arrow IPC stream, in types that every reader of Arrow knows."""
+"""Encodes result rows as an Arrow IPC stream, using only types that every Arrow reader supports."""
 
 from __future__ import annotations
 
@@ -13,9 +13,13 @@ from dwd.features.sql.worker.encoders.base import columns_of, map_leaf_types
 from dwd.features.sql.worker.files.expressions import call, case_when
 
 _AS_TEXT = frozenset({"time with time zone", "bit", "bignum", "enum", "interval"})
-"""Types sent as text. Arrow would drop the zone, expose internals, repeat a dictionary, or overflow undetected."""
+"""The DuckDB types that are sent as text, because they convert badly to Arrow.
+
+Depending on the type, the conversion would drop the time zone, expose internals, repeat a dictionary, or overflow
+undetected.
+"""
 _HOURS_MAX = 2_562_046
-"""Arrow counts the time of an interval in 64 bits of nanoseconds."""
+"""The most hours in an interval that Arrow can hold. It stores them as a 64-bit count of nanoseconds."""
 _AS_DECIMAL = frozenset({"hugeint", "uhugeint"})
 """Types cast to DECIMAL. The cast rejects 39-digit values, which would silently overflow in Arrow."""
 

@@ -40,7 +40,10 @@ def columns_of(relation: DuckDBPyRelation) -> list[Expression]:
 
 
 def join_row_pieces(pieces: list[Values], *, null: Values) -> memoryview:
-    """Joins the pieces of each row. Source: Arrow columnar format, "Variable-size Binary Layout"."""
+    """Concatenates the pieces of every row into one buffer, writing `null` for each NULL.
+
+    Source: Arrow columnar format, "Variable-size Binary Layout".
+    """
     join: Callable[..., Values] = pc.binary_join_element_wise
     rows = join(*pieces, null[:0], null_handling="replace", null_replacement=null)
     return memoryview(rows.buffers()[2])[: pc.sum(pc.binary_length(rows)).as_py()].cast("B")

@@ -1,6 +1,7 @@
-"""JSON and CSV. DuckDB turns each value into text, and Arrow escapes the texts and joins them into lines.
+"""Encodes result rows as JSON lines or CSV.
 
-DuckDB could write whole lines, but it needs ten times a value's size for that, and Arrow needs twice.
+DuckDB turns each value into text. Arrow then escapes the texts and joins them into lines. DuckDB could write whole
+lines, but it would need ten times a value's size in memory, while Arrow needs twice the size.
 
 Source: RFC 8259, RFC 4180.
 """
@@ -19,7 +20,7 @@ from dwd.features.sql.worker.encoders.base import Encoded, Values, columns_of, j
 
 _TEXTS = frozenset({"varchar", "blob"})
 _ESCAPES = {character: json.dumps(character)[1:-1] for character in ("\\", '"', *map(chr, range(0x20)))}
-"""The backslash comes first, because the other escapes add backslashes."""
+"""The JSON escape for each character. The backslash comes first, because the other escapes add backslashes."""
 _STRING_OR_NOT_FINITE = re.compile(r'("(?>[^"\\]++|\\.)*+")|(NaN|-?Infinity)')
 _NEEDS_QUOTES = r'^$|[",\r\n]'
 """Matches CSV values that need quotes. An empty string is quoted to distinguish it from NULL."""
@@ -107,6 +108,9 @@ def _join_csv(columns: list[Values], before: Values) -> memoryview:
 
 
 def _quoted(texts: Values, which: Values) -> list[Values]:
-    """Returns the row pieces that put double quotes around the texts that `which` selects."""
+    """Returns three row pieces: opening quotes, `texts` and closing quotes.
+
+    The quotes are empty in the rows where `which` is false.
+    """
     quotes = pc.if_else(which, '"', "")
     return [quotes, texts, quotes]

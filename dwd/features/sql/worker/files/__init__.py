@@ -1,1 +1,4 @@
-"""Files as DuckDB sees them: a file system that asks the daemon for every byte, and a view for each `read(...)`."""
+"""Makes objects readable by DuckDB, through a file system that fetches every byte from the daemon.
+
+Each `read(...)` call becomes a view over that file system.
+"""

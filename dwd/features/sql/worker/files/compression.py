@@ -21,7 +21,7 @@ from dwd.features.sql.core.errors import Failure
 CHUNK_BYTES = 256 * KIB
 HEAD_BYTES = 18
 _NEVER_LAST = re.compile(rb"\x1f\x8b\x08\x04.{8}BC\x02\x00(?!\x1b\x00)|\x50\x2a\x4d\x18\x04\x00\x00\x00", re.DOTALL)
-"""Matches the start of a member that cannot be a file's last.
+"""Matches the start of a compressed block that cannot be the last in a complete file.
 
 That is any BGZF block but the empty final one, or a pzstd frame that holds the size of the next frame.
 """
@@ -63,7 +63,7 @@ def compression_of(path: str, option: str) -> Compression | None:
 
 
 def decompress_chunks(chunks: Iterable[bytes], compression: Compression, path: str) -> Iterator[bytes]:
-    """Yields the content of all members. Raises sql.invalid_file."""
+    """Yields the decompressed content of all gzip members or zstd frames. Raises sql.invalid_file."""
     member: _Decompressor | None = None
     head, content = b"", bytearray()
     for data in chunks:

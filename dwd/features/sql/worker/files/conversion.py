@@ -1,4 +1,4 @@
-"""Builds the expressions that convert the texts of a column and check each of them.
+"""Builds the DuckDB expressions that convert a column's text values to its type, and check each value.
 
 A value that is ambiguous or does not fit fails only a query that uses its column.
 """
@@ -54,7 +54,10 @@ class Conversion:
         return checked if plain is None else case_when(plain | self.text.isnull(), cast, checked)
 
     def is_readable(self) -> Expression:
-        """Returns the condition for rows that `ignore_errors` keeps, including values that only need a wider type."""
+        """Builds the SQL condition that selects the rows to keep under the `ignore_errors` option.
+
+        A value that would fit a wider type than the inferred one counts as readable.
+        """
         if self.type == VARCHAR or (self.notation and self.notation.doubt):
             return expression(value=True)
         readable = self._build_value().isnotnull() | self._is_blank()

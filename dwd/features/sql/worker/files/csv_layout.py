@@ -1,4 +1,4 @@
-"""Finds the dialect, the titles and the header of a CSV file in its first lines.
+"""Detects a CSV file's dialect, its header, and any title lines above the header, from the file's first lines.
 
 Invariant: only lines above a header are skipped. If those lines could be data, the caller must set `skip`.
 """
@@ -33,7 +33,7 @@ _STARTS_WITH_NUMBER = re.compile(r"\W*\d")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Layout:
-    """Files with the same layout are read by one scan."""
+    """The dialect, column count and header of a CSV file. Files with the same layout are read by one scan."""
 
     dialect: Dialect
     width: int
@@ -53,9 +53,9 @@ class Head:
     header_line: bytes
     """The header's text. It is empty unless the header is one line of several columns."""
     distinct: bool
-    """Whether no data row can equal the header, because some column is not text."""
+    """Whether the header can be told apart from every data row, because some column's values are not text."""
     notice: str = ""
-    """Tells the user what was guessed about the header."""
+    """A message that tells the user how the header was guessed. It is empty if there is nothing to report."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -267,7 +267,10 @@ def _has_word_above_values(rows: Sequence[_Row]) -> bool:
 
 
 def _has_period_headings(rows: Sequence[_Row]) -> bool:
-    """Tells whether the first row has dates, times or a series of years above values of another kind."""
+    """Returns whether the first row looks like headings for time periods.
+
+    Such a row has dates, times or a series of years, while the values below it are of another kind.
+    """
     typed = {column: cell for column, cell in enumerate(rows[0].cells) if is_typed(cell)}
     columns = (values for column in typed if (values := _sample_column(rows, column)))
     if all(map(_DATE_OR_TIME.fullmatch, typed.values())):

@@ -27,7 +27,7 @@ LINE_BYTES_MAX = 2_000_000
 LOOK_BACK_BYTES = 4 * KIB
 SUMMED_BLOCKS = 3
 SUM_TOLERANCE = 0.01
-"""The rows of a report are often rounded, so they differ a little from their total."""
+"""The relative difference allowed between a column's sum and its total. The rows of a report are often rounded."""
 _UNIT_SEPARATOR = "\x1f"
 _TOTAL = "(?:grand |sub-?)?totals?|sum|(?:gesamt|zwischen)?summe|(?:ins)?gesamt|gesamtergebnis|totale|totaal|somme|suma"
 _BYTEWISE = re2.Options()
@@ -65,7 +65,10 @@ class Dialect:
 
 
 class LineNormalizer:
-    """Normalizes line endings and blanks unwanted lines, such as repeats of `header`. Clean text is only searched."""
+    """Normalizes line endings and blanks unwanted lines, such as repeats of `header`.
+
+    Text that needs no change is searched but not rewritten.
+    """
 
     def __init__(
         self, dialect: Dialect, newline: bytes, *, header: bytes, keep_empty: bool, keep_totals: bool = True
@@ -91,7 +94,10 @@ class LineNormalizer:
             field = rf"(?:{quote}{inside}{quote}|[^\r\n{quote}]*)"
         self._quoted = re.compile(quoted.encode())
         self._outside = re.compile(rf"[^\s{delimiter}{quote}{escape}]{quote}(?!{quote})".encode())
-        """Matches a quote that ends a value or is an ordinary character. In both cases no quotes are open after it."""
+        """Matches a quote character after which the parser is certainly outside a quoted value.
+
+        Such a quote either closes a value or is an ordinary character.
+        """
         self._tokens = re.compile(rf"({quoted})|(?:\r\n|\r|\n)(?:(?:{line})(?=[\r\n]))?".encode())
         self._unwanted_first = re.compile(rf"(?:{line})(?=[\r\n])".encode())
         self._unwanted = re2.compile(rf"\n(?:{line})[\r\n]".encode(), _BYTEWISE)
