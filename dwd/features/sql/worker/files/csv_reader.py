@@ -76,7 +76,7 @@ def bind_csv(source: Source) -> None:
 
 
 def _group_files(source: Source) -> list[_Group]:
-    """Groups files by layout. It examines a sample, and then all files unless the sample has a single layout."""
+    """Groups the files by layout. If all sampled files share one layout, the other files are not examined."""
     groups: dict[Layout, _Group] = {}
     heads: dict[File, Head | None] = {}
     for files in (source.sample(when_pruned=PRUNED_SAMPLE_FILES), source.files):
@@ -100,7 +100,10 @@ def _group_files(source: Source) -> list[_Group]:
 
 
 def _open_file(source: Source, file: File, known: Head | None = None) -> tuple[Head | None, Iterator[bytes]]:
-    """Returns a file's head and the text below its header. Reuses `known` if the file starts with its prefix."""
+    """Returns a file's detected `Head`, and the text below its header.
+
+    Detection is skipped if the file starts with `known.prefix`. The result is then `known`.
+    """
     chunks, data = _skip_lines(source.read_text(file), source.options.get("skip", 0)), b""
     head, bytes_max = None, max(HEAD_BYTES_MAX, source.options.get("max_line_size", 0))
     for chunk in chunks:
@@ -168,6 +171,7 @@ class _Group:
                 self.columns[key] = Candidates((*any_type, SIGNED_FRACTION))
 
     def sample(self, file: File, head: Head, chunks: Iterator[bytes]) -> None:
+        """Reads the first rows of a file, and uses their values to narrow each column's possible types."""
         count = size = 0
         width, nulls = self._layout.width, set(self._options.get("nullstr", ()))
         least = 1 if self._options.get("null_padding") else width
@@ -214,7 +218,7 @@ class _Group:
                     candidates.mark_ambiguous(why)
 
     def mark_dotted_dates_undecided(self) -> None:
-        """Leaves values like 22.04.01 undecided, because they may also be versions."""
+        """Keeps values like 22.04.01 from being read as dates, because they may be version numbers."""
         for position, (key, candidates) in enumerate(self.columns.items(), 1):
             best = candidates.best()
             if best and best.formats == ("%d.%m.%y",) and "dateformat" not in self._options and best.doubt:

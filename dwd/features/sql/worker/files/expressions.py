@@ -1,4 +1,4 @@
-"""Builds DuckDB's expressions by its API, which quotes every name and value that comes from a file."""
+"""Builds expressions through DuckDB's Python API, which safely quotes names and values taken from files."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Chooses the notation and the type of a column from a sample."""
+"""Infers a column's type and notation (how its values are written) from sampled values."""
 
 from __future__ import annotations
 
@@ -44,9 +44,10 @@ class Candidates:
         self._evidence |= {pattern for pattern in missing if re.search(pattern, joined)}
 
     def _deduplicate(self, texts: Iterable[str]) -> set[str]:
-        """Deduplicates values. Short numbers count as one if they differ only in the digits 1 to 9.
+        """Returns the distinct values, so that fewer need to be matched.
 
-        No pattern distinguishes those digits.
+        Short numbers of the same shape, such as 12.5 and 34.7, count as one. No pattern distinguishes the digits 1 to
+        9.
         """
         distinct = set(texts)
         joined = "|".join(distinct)
@@ -81,7 +82,10 @@ class Candidates:
         self._fitting = [replace(notation, doubt=why) for notation in self._fitting]
 
     def best_for_declared_type(self) -> Notation | None:
-        """Returns the notation for a declared type. Explicit options apply even without evidence in the sample."""
+        """Returns the notation for a column whose type the user has declared.
+
+        An option such as `dateformat` applies even if no sampled value shows that format.
+        """
         best = None if self.empty else self.best()
         if {notation.decimal for notation in self._offered} == {"", ","} and not (best and best.decimal):
             return next(notation for notation in self._offered if notation.decimal)

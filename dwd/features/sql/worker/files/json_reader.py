@@ -1,4 +1,7 @@
-"""Binds JSON and JSON Lines. DuckDB splits the documents into texts, and our expressions convert them."""
+"""Creates views over JSON and JSON Lines files.
+
+DuckDB extracts each field as text, and dwd's expressions convert the text to the field's type.
+"""
 
 from __future__ import annotations
 

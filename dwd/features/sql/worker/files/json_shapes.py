@@ -27,11 +27,18 @@ from dwd.features.sql.worker.files.source import COLUMNS_MAX, Source, unique_nam
 
 DEPTH_MAX = 128
 LAMBDA_DEPTH_MAX = 4
-"""DuckDB's time and memory for binding double with each lambda inside another."""
+"""The deepest nesting level that is converted with lambdas.
+
+Each nested lambda doubles the time and memory that DuckDB needs to bind the query.
+"""
 CHECKS_MAX = 128
 """The most parts of a nested value that are converted by separate expressions."""
 MAP_KEYS_MIN, MAP_SHARE_MAX = 200, 0.1
-"""As in DuckDB, objects become maps if they have many keys of one type, or each uses a small share of the keys."""
+"""The thresholds for reading JSON objects as maps instead of structs, as DuckDB does.
+
+Objects become maps if they have many keys whose values share one type. They also do if the average object uses only a
+small share of all keys.
+"""
 _UNSORTABLE_DATES = (
     *DATES_WITH_NAMES,
     *(
@@ -59,7 +66,7 @@ class Shape:
     def __init__(
         self, source: Source, strings: Sequence[Notation], name: str = "", depth: int = 0, position: int = 0
     ) -> None:
-        """`position` is the one-based column number, or 0 for anything but a column."""
+        """Creates a shape without samples. `position` is the one-based number of a top-level column, or else 0."""
         if depth > DEPTH_MAX:
             hint = "use read(..., columns => {'name': 'JSON'}) to leave a value unparsed"
             raise Failure.TOO_COMPLEX.error(f"the JSON is nested more than {DEPTH_MAX} levels deep", hint=hint)
@@ -74,7 +81,7 @@ class Shape:
 
     @property
     def kind(self) -> type | None:
-        """The class of all values, or None if they stay JSON."""
+        """The Python class that all sampled values share. It is None if there is none, and the values stay JSON."""
         kinds = self._kinds - {Integer} if Fraction in self._kinds else self._kinds
         return next(iter(kinds)) if len(kinds) == 1 else None
 
@@ -121,7 +128,7 @@ class Shape:
 
     @property
     def raw_type(self) -> str:
-        """The type in which DuckDB hands over the values. In VARCHAR, a string has no quotes."""
+        """The type in which DuckDB extracts the values before conversion. As VARCHAR, a string has no quotes."""
         return "JSON" if self.kind in {None, list, dict} else "VARCHAR"
 
     @property

@@ -21,9 +21,12 @@ from dwd.features.sql.core.read_options import Options
 from dwd.features.sql.worker.files.expressions import call, case_when, expression
 
 EXACT_DIGITS, PRINTED_DIGITS = 15, 17
-"""A DOUBLE keeps any 15 digits, and programs print one with up to 17."""
+"""The digits that a DOUBLE always preserves, and the most digits with which programs print a DOUBLE."""
 PRINTED_BELOW = 1e13
-"""At this magnitude and above, a DOUBLE could change the cents of a 17-digit amount."""
+"""The magnitude below which a 17-digit number is accepted as a printed DOUBLE.
+
+At this magnitude and above, a DOUBLE could change the cents of a 17-digit amount.
+"""
 LONG_DECIMAL = "DECIMAL(38,18)"
 MISSING = frozenset(
     spelling
@@ -64,7 +67,7 @@ class Notation:
     accounting: bool = False
     """Whether negative numbers may use parentheses, a trailing sign or the Unicode minus."""
     doubt: str = ""
-    """If set, matching values are recognized but rejected, and this is the reason."""
+    """The reason for rejecting values in this notation, such as an ambiguity. It is empty if they are accepted."""
 
     def fits(self, values: Collection[str], lines: bytes, connection: DuckDBPyConnection) -> bool:
         """Tells whether all values have this notation. `lines` holds each of them, followed by a line feed."""
@@ -277,14 +280,17 @@ SIGNED_FRACTION = Notation(
 )
 """Numbers like +1.5. It excludes phone numbers like +1.2025550100, and +1.234 alone, which may be thousands."""
 ANY_FRACTION = Notation(type="DOUBLE PRECISION", pattern=r"[-+]?(?:0|[1-9]\d*)(?:[.,]\d+)?", evidence="[.,]")
-"""Used only for detection. No column gets this notation, because it would drop digits and plus signs."""
+"""Numbers with any sign and any number of digits, used only to detect numbers in a text column.
+
+No column is converted with this notation, because that would drop digits and plus signs.
+"""
 _UNIT, _FULL_WIDTH = "(?:[$%£¥€₹]|USD|EUR|GBP|CHF)", "\uff0c-\uff0e\uff10-\uff19"
 WITH_UNITS = Notation(
     type="VARCHAR",
     pattern=rf"[-(]?(?:{_UNIT} ?-?)?[\d{_FULL_WIDTH}][\d.,{_SPACES}{_FULL_WIDTH}]*{_UNIT}?\)?",
     evidence=f"{_UNIT}|[{_FULL_WIDTH}]",
 )
-"""Amounts and percentages stay text, because a number would lose the unit."""
+"""Amounts with a currency, and percentages. They stay text, because a number would lose the unit."""
 UUID = Notation(type="UUID", pattern="[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")
 _ISO = (
     Notation(type="TIME", pattern=_TIME),

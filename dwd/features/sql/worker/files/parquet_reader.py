@@ -1,7 +1,8 @@
-"""Binds Parquet files. DuckDB alone would cast every file to the columns of the first.
+"""Creates views over Parquet files, and checks their schemas.
 
-Files with one schema go to DuckDB's reader as they are. A file outside the sample is compared when DuckDB opens it,
-from the footer that DuckDB needs anyway.
+Without the check, DuckDB would cast every file to the columns of the first file. Files that share one schema go to
+DuckDB's reader unchanged. A file outside the sample is checked when DuckDB opens it, using the footer that DuckDB needs
+anyway.
 """
 
 from __future__ import annotations
@@ -38,7 +39,10 @@ In Thrift's compact form, num_rows and row_groups follow the schema. Without tho
 have identical footers, so the parsed schema can be cached.
 """
 _ARROW_SCHEMA = re.compile(rb"ARROW:schema\x18[\x80-\xff]{0,9}[\0-\x7f]([A-Za-z0-9+/=]+)")
-"""Parquet has no durations. Arrow writes them as integers, and keeps their unit in this entry of the footer."""
+"""Matches the footer entry in which Arrow stores its own schema.
+
+Parquet has no duration type. Arrow writes durations as integers, and records their unit in this entry.
+"""
 _WIDE_DECIMAL = re.compile(r"decimal256\((?:39|[4-7]\d)")
 _APART_HINT = "read the files of each type with a separate read(), cast the column, and use UNION ALL BY NAME"
 
@@ -127,7 +131,7 @@ def _type_name(kind: pa.DataType) -> str:
 
 
 def _bind_mixed_schemas(source: Source, schemas: Mapping[File, _Schema]) -> None:
-    """Makes one scan for each set of files in which no column has two types."""
+    """Creates the view for files whose schemas differ. Files that agree on the column types share one scan."""
     kinds, groups = defaultdict[str, dict[str, File]](dict), defaultdict(list)
     for schema, file in {schema: file for file, schema in schemas.items()}.items():
         if len(dict(schema)) < len(schema):

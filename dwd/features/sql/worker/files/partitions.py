@@ -1,4 +1,7 @@
-"""Chooses the types of Hive partitions. DuckDB would drop an offset, and read 0x10 as 16 and 01-02-03 as the year 1."""
+"""Infers the types of Hive partition columns from folder names.
+
+DuckDB's own inference would drop a UTC offset, read 0x10 as 16, and read 01-02-03 as a date in the year 1.
+"""
 
 from __future__ import annotations
 
