@@ -1,4 +1,5 @@
-"""Landlock lets a process without privileges lock itself out of files, of TCP and of other processes.
+"""Confines a worker with Landlock, a Linux sandbox that needs no privileges. It blocks access to files, TCP and other
+processes.
 
 It is what protects the node's keys and data from a worker when both belong to the same user.
 
@@ -30,7 +31,10 @@ def is_available() -> bool:
 
 
 def confine_to_working_directory() -> None:
-    """Drops every right that this kernel can restrict, except plain files in the working directory. Raises OSError."""
+    """Drops every access right that this kernel's Landlock can restrict. Raises OSError.
+
+    The process can still use plain files in its working directory, and read its cgroup limits.
+    """
     files, network, scopes = (_probe_rights(field) for field in range(3))
     ruleset = _create_ruleset(files, network, scopes)
     try:

@@ -1,6 +1,7 @@
-"""Holds the binding state of one `read(...)` call or view: its files, its sample and its scans.
+"""Holds what is needed to create the DuckDB view for one `read(...)` call or stored view: files, sample and scans.
 
-Invariant: paths and options reach DuckDB as values. A view cannot hold a parameter, so it reads them from a variable.
+Invariant: paths and options reach DuckDB as values, never as SQL text. A view cannot have parameters, so it reads those
+values from a DuckDB variable.
 """
 
 from __future__ import annotations
@@ -53,7 +54,11 @@ class Source:
         return partition_types(self.files, self.options)
 
     def sample(self, *, when_pruned: int) -> Sequence[File]:
-        """Returns evenly spaced files to sample, or only the first few if a filter may prune the others."""
+        """Returns evenly spaced files to sample.
+
+        If the query filters on a partition column or the filename, it may skip most files. Only the first `when_pruned`
+        files are then returned.
+        """
         files = self.files
         if self.options.get("union_by_name") or self.options.get("sample_size") == -1 or len(files) <= when_pruned:
             return files
@@ -89,7 +94,7 @@ class Source:
             raise Failure.INVALID_READ.error(f"unknown type {name[:64]!r}", hint=hint) from None
 
     def create_view(self, name: str, reader: str, urls: Sequence[str], options: Options) -> None:
-        """Makes a view of one of DuckDB's readers."""
+        """Creates a view that reads `urls` with the DuckDB table function `reader`, such as read_csv."""
         hive = {"hive_types": self.partitions} if self.partitions else {}
         arguments = {**options, **hive, "hive_partitioning": bool(hive)}
         view = quote_identifier(name)
@@ -101,7 +106,10 @@ class Source:
         )
 
     def scan(self, number: int, reader: str, urls: Sequence[str], options: Options) -> DuckDBPyRelation:
-        """Returns the rows of files that are read alike, with their partitions and FILE_COLUMN."""
+        """Returns a relation that reads `urls` with one reader and one set of options.
+
+        The relation includes the partition columns and FILE_COLUMN.
+        """
         if number >= SCANS_MAX:
             message = f"the files have more than {SCANS_MAX} different layouts"
             raise Failure.TOO_MANY_FILES.error(message, hint="match only the files of one table")
@@ -127,7 +135,7 @@ class Source:
         return scan.select(*named.values())
 
     def create_union_view(self, parts: Sequence[DuckDBPyRelation]) -> None:
-        """Makes the view that the statement names. All parts have the same columns."""
+        """Creates the view that the statement refers to, as the union of `parts`. All parts have the same columns."""
         _union(parts).create_view(self.name)
 
     def _apply_conversions(

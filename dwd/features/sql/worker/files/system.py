@@ -23,12 +23,12 @@ from dwd.features.sql.core.frames import RANGE_BYTES_MAX
 from dwd.features.sql.worker.files.compression import CHUNK_BYTES
 
 SCHEME = "dwd"
-"""DuckDB may open only paths that begin with `dwd://`."""
+"""The URL scheme of this file system. DuckDB may open only paths that begin with `dwd://`."""
 URL_PREFIX = rf"{SCHEME}://(?:[0-9]+#/)?"
 """Matches the part of a URL before the bucket. The number distinguishes several URLs of one file."""
 _SLASH = r"(?:[/\\]|%2f|%5c)"
 _PARENT = re.compile(rf"({_SLASH})(?:\.|%2e){{2}}(?={_SLASH}|\Z)", re.IGNORECASE)
-"""DuckDB refuses every path that has the folder "..", in any of these spellings."""
+"""Matches a ".." folder in a path, also if percent-encoded. DuckDB refuses every path that contains one."""
 
 TAIL_BYTES_MAX = MIB
 TAILS_MAX = 32
@@ -118,9 +118,9 @@ class FoundFiles(AbstractFileSystem):  # type: ignore[misc]
 class OpenFile:
     """A file that several threads read at once.
 
-    Hazard: DuckDB reads a range by `seek` and then `read`, without a lock, and other threads come between the two. So
-    a read starts where its own thread has just sought. A read without a seek goes on where the last one ended,
-    whichever thread made that: this is how DuckDB reads compressed files.
+    Hazard: DuckDB reads a range by calling `seek` and then `read` without a lock, so other threads can run in between.
+    Each thread's seek position is therefore stored separately for its next read. A read without a seek continues where
+    the previous read ended, on any thread. DuckDB reads compressed files that way.
     """
 
     def __init__(self, size: int, read: Callable[[int, int], bytes]) -> None:
@@ -191,7 +191,10 @@ class OpenStream:
 
 
 def url_of(file: File) -> str:
-    """Returns the file's name in the column `filename`. It keeps the folders, because they may be partitions."""
+    """Returns the file's `dwd://` URL, as shown in the `filename` column.
+
+    The URL keeps the key's folders, because they may be partitions.
+    """
     return f"{SCHEME}://" + _PARENT.sub(r"\1__", file.path)
 
 

@@ -26,7 +26,7 @@ class Usage:
 
     @cached_property
     def columns(self) -> frozenset[str] | None:
-        """The columns that the statement names, or None if it can see columns without naming them."""
+        """The columns that the statement names. It is None if the statement may also use others, as with `*`."""
         sources = (node for node in self._nodes if node.get("type") == "BASE_TABLE")
         tables = {node.get(field, "").lower() for node in sources for field in ("alias", "table_name")}
         for node in self._nodes:
@@ -54,7 +54,10 @@ class Usage:
         return not self._ordered_names.isdisjoint((column.lower(), _ALL))
 
     def sorted_positions(self, table: str) -> set[int]:
-        """Returns the table's 1-based columns that are sorted by position, or by an alias such as `t(a, b)`."""
+        """Returns the 1-based positions of the table's columns that the query sorts without using their own names.
+
+        Examples are ORDER BY 2, and sorting by a column alias from `t(a, b)`.
+        """
         return self._positions_by_table.get(table.lower(), set())
 
     @cached_property
@@ -70,8 +73,9 @@ class Usage:
 
     @cached_property
     def _positional_sort_targets(self) -> list[tuple[Node, int]]:
-        """The expressions and tables that positional sort keys such as ORDER BY 2 refer to, each with a column
-        position.
+        """The expressions and tables that positional sort keys, such as ORDER BY 2, refer to.
+
+        Each is paired with the position of the sorted column within it.
         """
         entries = (entry for node in self._nodes for entry in node.get("cte_map", {}).get("map", ()))
         named = {entry["key"].lower(): entry["value"] for entry in entries}
@@ -134,7 +138,10 @@ def _find_ordered(node: Node) -> Iterator[Node]:
 
 
 def _trace_origins(node: Node, position: int, with_queries: Mapping[str, Node]) -> Iterator[tuple[Node, int]]:
-    """Yields where the column at a position of a query or a table comes from. A star means any column."""
+    """Yields the sources of the column at `position` in a query or table, each with the column's position there.
+
+    A star node as the source means that any column could be meant.
+    """
     if node.get("type") == "SET_OPERATION_NODE":
         yield from ((child, position) for child in node["children"])
     elif named := with_queries.get(node.get("table_name", "").lower()):

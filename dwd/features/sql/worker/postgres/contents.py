@@ -34,7 +34,7 @@ _UTF8 = 6
 _PSEUDO_TYPES = {2_249: "record", 2_275: "cstring", 2_277: "anyarray", 2_278: "void", 2_279: "trigger"}
 _CSTRING_OID, _ANYARRAY_OID, _FIRST_FUNCTION_OID = 2_275, 2_277, 10_000
 TYPE_FUNCTIONS = {"typinput": "in", "typoutput": "out", "typreceive": "recv", "typsend": "send"}
-"""The columns of pg_type that name a function, and how that name ends."""
+"""Maps each pg_type column that holds a function name to the suffix of that name."""
 
 Rows: TypeAlias = Iterator[dict[str, Any]]
 

@@ -21,7 +21,7 @@ from dwd.features.sql.worker.postgres.rows import PostgresEncoder
 
 _HEADER, _TRAILER = b"PGCOPY\n\xff\r\n\0" + bytes(8), b"\xff\xff"
 _ESCAPES = {"\\": "\\", "\b": "b", "\f": "f", "\n": "n", "\r": "r", "\t": "t", "\v": "v"}
-"""The backslash comes first, because the other escapes add backslashes."""
+"""The escape letter for each character. The backslash comes first, because the other escapes add backslashes."""
 
 
 def copy_encoder(options: CopyOptions) -> BinaryCopyEncoder | TextCopyEncoder:

@@ -24,7 +24,7 @@ from dwd.features.sql.worker.postgres.translation.columns import SET_FUNCTIONS
 from dwd.features.sql.worker.query import Query
 
 _RELATIONS = {tuple(name.replace(INFORMATION, f"{INFORMATION_SCHEMA}.").split(".")): name for name in COLUMNS}
-"""The tables of the catalogue, by the path that the edited text has for them."""
+"""The names of the catalog tables, keyed by the qualified name under which the rewritten query refers to them."""
 
 
 def check_postgres(query: Query) -> tuple[Checked, Callable[[int], int]]:

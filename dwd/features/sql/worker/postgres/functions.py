@@ -1,6 +1,7 @@
-"""The functions of PostgreSQL that its clients call, as macros of DuckDB. A query gets only those that it names.
+"""Implements the PostgreSQL functions that clients call as DuckDB macros. Only those that a query names are created.
 
-A macro looks things up in variables, which are bound as values. A subquery could capture its caller's column names.
+Macros look up catalog data in DuckDB variables, which are bound as values. They avoid subqueries, whose columns could
+shadow the column names in a macro's arguments.
 """
 
 from __future__ import annotations

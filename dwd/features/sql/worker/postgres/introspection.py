@@ -105,7 +105,7 @@ class _IdiomRewriter:
             yield Edit(self._at(index).end, self._at(index).end, ")")
 
     def _path_start(self, index: int) -> int:
-        """Returns the first token of a name with up to two qualifiers."""
+        """Returns the index at which the qualified name ending at `index` starts. It may have up to two qualifiers."""
         for _ in range(2):
             index -= 2 * (self._at(index - 1).word == ".")
         return index

@@ -1,4 +1,7 @@
-"""Keeps JSON values inside structs, maps and lists exact. DuckDB would round their numbers, so they pass as strings."""
+"""Preserves JSON values that are nested in structs, maps and lists.
+
+DuckDB would round their numbers when serializing them, so they are cast to strings and restored afterward.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,10 @@ def replace_json_types(kind: DuckDBPyType) -> DuckDBPyType:
 
 
 def restore_nested_json(text: str, kind: DuckDBPyType) -> str:
-    """Restores the nested JSON values in the serialized form of a value that was cast to `replace_json_types(kind)`."""
+    """Turns the strings in `text` that stand for nested JSON values back into JSON.
+
+    `text` is the JSON form of a value of type `kind` that was cast to `replace_json_types(kind)`.
+    """
     return _serialize(json.loads(text, parse_float=str.encode, parse_int=str.encode, object_pairs_hook=tuple), kind)
 
 

@@ -1,7 +1,7 @@
-"""Infers the types of parameters that a client has left untyped. Drivers such as asyncpg encode values by them.
+"""Infers the types of parameters that a client left untyped. Drivers such as asyncpg need them to encode values.
 
-As in PostgreSQL, a parameter has the type to which it is cast, or that of the expression with which it is compared or
-combined. The argument of a function has the first common type that the function takes.
+As in PostgreSQL, a parameter gets the type to which it is cast. Otherwise it gets the type of the expression with which
+it is compared or combined. A function argument gets the first type in `_COMMON` that the function accepts.
 """
 
 from __future__ import annotations
@@ -150,7 +150,7 @@ def _find_conditions(node: Node) -> list[Node]:
 
 
 def _find_peers(node: Node) -> list[Node]:
-    """Returns the expressions below a node that share one type."""
+    """Returns the operands of a node that must share one type, such as both sides of a comparison."""
     match node.get("class"):
         case "COMPARISON":
             return [node["left"], node["right"]]

@@ -1,6 +1,9 @@
-"""Lets a statement be described although DuckDB needs the value of a parameter to bind it.
+"""Substitutes placeholders for missing parameter values, so that a statement can be described before it is run.
 
-Invariant: a placeholder never gives rows. The session refuses a result whose types differ from their description.
+DuckDB cannot bind some statements without the values, such as those that call read($1).
+
+Invariant: a query with placeholders never returns rows. The session rejects a later result whose types differ from the
+described types.
 """
 
 from __future__ import annotations
@@ -25,12 +28,15 @@ _CONSTANT_FROM = {
     "percentile_cont": 0,
     "percentile_disc": 0,
 }
-"""The index of each function's first argument that must not be NULL while it is bound."""
+"""For each function, the argument index from which DuckDB needs non-NULL values to bind a call."""
 _NO_COLUMNS = frozenset({"current_date", "current_time", "current_timestamp", "localtime", "localtimestamp"})
 
 
 def stub_read_calls(text: str) -> list[Edit]:
-    """Replaces each read() that has parameters by a subquery with a NULL column for each name in the text."""
+    """Returns edits that replace each read() call that has parameters with a placeholder subquery.
+
+    The subquery has a NULL column for each name in the text.
+    """
     lexemes = [token for token in tokenize(text) if token.kind is not Kind.COMMENT]
     calls = [call for call in _find_read_calls(lexemes) if any(token.kind is Kind.PARAMETER for token in call)]
     if not 0 < len(calls) <= READS_MAX:
