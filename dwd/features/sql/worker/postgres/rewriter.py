@@ -18,7 +18,7 @@ from dwd.features.sql.postgres.core.parameters import parse_array
 from dwd.features.sql.postgres.core.types import BY_OID, PgType
 
 INFORMATION_SCHEMA = "information"
-"""The schema that replaces information_schema, in which DuckDB allows no new views."""
+"""The schema that holds the emulated information_schema views. DuckDB allows no new views in the real one."""
 
 NAMES_OF_OIDS = frozenset({"regclass", "regtype", "regnamespace", "regproc"})
 _CLAUSES = frozenset({"select", "from", "where", "group", "having", "order", "limit", "window", "qualify"})
@@ -27,7 +27,10 @@ _SPECIAL = re.compile(r"['()\[\]]")
 """Matches characters that are special in DuckDB's lists, but not in PostgreSQL's arrays."""
 _EXACT: dict[str, type] = {"bool": bool, "bytea": bytes, "float8": float, "date": dt.date}
 _EXACT |= dict.fromkeys(("timestamp", "timestamptz"), dt.datetime)
-"""For each type, the Python class that needs no cast. System table scans can push such a parameter down."""
+"""For each PostgreSQL type, the Python class of the parameter values that need no cast.
+
+Without a cast, a filter on such a parameter can be pushed down to a system table scan.
+"""
 
 
 class Rewriter:
@@ -43,8 +46,9 @@ class Rewriter:
         if "format" in self.names:
             self.names.add("quote_ident")  # for %I
         self._aliases = {token.name for index, token in enumerate(self._tokens) if self._at(index + 1).word != "."}
-        """The names that occur without a following dot. If a schema's name is among them, it is an alias that hides the
-        schema's tables.
+        """The names that occur without a following dot, and so may be aliases.
+
+        If a schema name such as pg_catalog is among them, it is treated as an alias rather than as that schema.
         """
         self.edits: list[Edit] = []
         for edit in sorted(self._find_edits()):
@@ -174,7 +178,10 @@ def token_at(found: list[Token], index: int) -> Token:
 
 
 def _needs_cast(kind: PgType, value: Value) -> bool:
-    """Returns whether a parameter needs a cast. Text stays untyped, and a cast to DECIMAL would round."""
+    """Returns whether a parameter needs a cast to its declared type.
+
+    Text is left untyped. A numeric value is not cast, because a cast to DECIMAL would round it.
+    """
     scalar = kind.element or kind
     if scalar.duckdb == "VARCHAR":
         return False

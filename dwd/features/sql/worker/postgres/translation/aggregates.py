@@ -13,14 +13,14 @@ from dwd.features.sql.worker.postgres.translation.rounding import may_repeat
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, copy_tree, digits_of, fill
 
 _LOW_DIGITS: LiteralString = "$1 % 100000000000000"
-"""Keeps a value's lowest 14 digits, so that the sum of ten billion squares fits into a HUGEINT."""
+"""SQL that keeps a value's lowest 14 digits, so that the sum of ten billion squares fits into a HUGEINT."""
 _SAME_HIGH_DIGITS: LiteralString = "$1 // 100000000000000 = $2 // 100000000000000"
 _VARIANCE: LiteralString = """CASE WHEN $1 > $5 AND $4
     THEN (($3 - $2 // $1 * ($2 + $2 % $1))::DOUBLE - pow(($2 % $1)::DOUBLE, 2) / $1) / ($1 - $5) / $6 END"""
-"""The variance formula.
+"""SQL that computes a variance from exact integer sums.
 
-Its arguments are the count, the sum, the sum of squares, whether those sums suffice, 1 for a sample variance, and the
-square of the unit.
+$1 is the count, $2 the sum, and $3 the sum of squares. $4 says whether those sums give the exact result. $5 is 1 for a
+sample variance and 0 for a population variance. $6 is the square of the factor that scaled the values to integers.
 """
 _SPREAD_SCALE_MAX = 9
 
@@ -57,7 +57,10 @@ def _translate_mode(context: Context) -> Node | None:
 
 
 def _sum_floats(context: Context, _: Node) -> Node:
-    """Marks a float sum for an overflow check, except where it cannot be wrapped, as in PIVOT."""
+    """Marks a sum or average of floats for an overflow check.
+
+    The check wraps the call in another expression, so it is omitted where that is not allowed, as in PIVOT.
+    """
     return context.node | {"may_overflow": context.place.clause in {"select_list", "having", "modifiers"}}
 
 

@@ -16,9 +16,12 @@ from dwd.features.sql.worker.syntax.expressions import call, cast, constant, dig
 
 _NUMBERS = frozenset({"int", "decimal", "numeric", "float", "real"})
 _EXACT = frozenset({"int", "decimal", "numeric"})
-"""The kinds that PostgreSQL computes with in exact decimal arithmetic."""
+"""The type categories for which PostgreSQL uses exact decimal arithmetic."""
 _QUICK_SCALE_MAX = 3
-"""A quotient that is rounded to more decimals passes through text, because a cast would add binary noise."""
+"""The most decimals for which a rounded quotient is cast directly to DECIMAL.
+
+With more decimals it is converted through text, because a direct cast would add floating-point error.
+"""
 _OPERATORS = frozenset("+-*/")
 _BUCKET: LiteralString = """CASE WHEN $4 <= 0 THEN error('the count of buckets must be positive')
     WHEN $1 + $2 + $3 + $4 IS NOT NULL

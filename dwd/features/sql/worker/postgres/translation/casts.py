@@ -1,4 +1,4 @@
-"""Translates casts. TRY_CAST and the names of types that only DuckDB has keep DuckDB's meaning."""
+"""Translates casts. TRY_CAST, and casts to type names that only DuckDB has, keep DuckDB's behavior."""
 
 from __future__ import annotations
 
@@ -111,9 +111,10 @@ def cast_numerics_to_real(context: Context, node: Node) -> None:
 
 
 def format_significant(context: Context, node: Node, scale: int = 0) -> Node:
-    """Returns a floating-point number as text, without its last digits, which are rounding errors.
+    """Builds an expression that formats a float as text, omitting the last digits, which are rounding errors.
 
-    A large amount keeps a 15th digit if `scale` decimals have room for it, so that it does not lose its cents.
+    A `numeric` normally keeps 14 digits. A large amount keeps a 15th if it fits in `scale` decimals, so that the amount
+    does not lose its cents.
     """
     if context.kind(node) == "numeric":
         size = constant(10 ** (DIGITS - min(scale, _AMOUNT_SCALE_MAX)))

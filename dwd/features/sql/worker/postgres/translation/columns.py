@@ -1,4 +1,4 @@
-"""Gives the columns of results, of VALUES and of functions in FROM the names and forms that PostgreSQL gives them."""
+"""Names and formats columns as PostgreSQL does, in query results, VALUES lists and table functions."""
 
 from __future__ import annotations
 
@@ -131,7 +131,10 @@ def translate_table_function(_: Context, table: Node) -> Node | None:
 
 
 def coerce_set_operation(context: Context, node: Node) -> None:
-    """Gives untyped strings the type of their column in the other branches. DuckDB would make the column text."""
+    """Casts untyped strings in a UNION, INTERSECT or EXCEPT to the type that their column has in the other branches.
+
+    DuckDB would instead convert the whole column to text.
+    """
     lists = [first_select(part)["select_list"] for part in node["children"]]
     if "NAME" in node["setop_type"] or any(has_star(item) for items in lists for item in items):
         return
@@ -145,7 +148,10 @@ def coerce_set_operation(context: Context, node: Node) -> None:
 
 
 def check_recursive_query(context: Context, node: Node) -> None:
-    """Rejects a recursive query whose steps add decimals. DuckDB would round them to the first row's scale."""
+    """Rejects a recursive query whose recursive part gives a column more decimals than its initial part does.
+
+    DuckDB would round those values to the scale of the initial part.
+    """
     for first, step in zip(*(first_select(node[side])["select_list"] for side in ("left", "right")), strict=False):
         if has_star(first) or has_star(step):
             return
