@@ -21,10 +21,12 @@ from dwd.features.sql.worker.syntax.inference import INTEGERS, TypedTree
 from dwd.features.sql.worker.syntax.scopes import Place, Scope, alias_of, group_keys, tables_of
 
 Rules: TypeAlias = Mapping[str, Callable[..., Node | None]]
-"""Rules by their signatures, such as "round trunc(int|decimal, _)". The first one that matches is applied.
+"""Translation rules for function calls, keyed by signatures such as "round trunc(int|decimal, _)".
 
-A signature has names, and then the kind of each argument: `_` is any, `?` makes it optional, `...` is any more.
-A rule takes the context and the arguments. It returns None to leave the call as it is.
+The first rule whose signature matches is applied. A signature lists function names, and then the type category of each
+argument. `_` matches any type, `?` makes an argument optional, and `...` allows any further arguments.
+
+A rule takes the context and the arguments. It returns the replacement, or None to leave the call unchanged.
 """
 
 _KINDS = dict.fromkeys(("int2", "int4", "int8"), "int") | {"float4": "real", "float8": "float", "numeric": "decimal"}
@@ -52,7 +54,10 @@ class Context(TypedTree):
         self.reads_catalogue = bool(checked.relations)
         names = {node.get("function_name", "").lower() for node, _ in self.scopes.order}
         self.may_have_numerics = any(_MAKES_NUMERIC.fullmatch(name) or STATISTICS.fullmatch(name) for name in names)
-        """If false, the kind "numeric" can be ruled out without binding any types."""
+        """Whether the query may compute a `numeric` that DuckDB holds as a DOUBLE, such as a quotient.
+
+        If false, the kind "numeric" can be ruled out without asking DuckDB for any types.
+        """
         self.macros: set[str] = set()
         """The names of the macros that are defined so far."""
         self.is_grouped = any(node.get("group_expressions") for node, _ in self.scopes.order)
@@ -99,7 +104,7 @@ class Context(TypedTree):
         return type_of(self.type_of(node)).name in {"int2", "int4"} or bool(_GIVES_INT4.fullmatch(name))
 
     def is_jsonb(self, node: Node) -> bool:
-        """Returns whether a rule has marked the expression as `jsonb`. It binds nothing."""
+        """Returns whether a rule has marked the expression as `jsonb`. It does not ask DuckDB for the type."""
         return self.scopes.definition(node).get("postgres_kind") == "jsonb"
 
     def value(self, node: Node) -> Value:
@@ -152,7 +157,10 @@ class Context(TypedTree):
         return {"class": "PARAMETER", "type": "VALUE_PARAMETER", "identifier": name}
 
     def spelling(self, node: Node) -> str:
-        """Returns the caller's text of a node. The parser gives `char` and `varchar`, for example, the same node."""
+        """Returns a node's text as the caller wrote it.
+
+        The syntax tree loses some differences, such as that between `char` and `varchar`.
+        """
         start = node.get("query_location", len(self._source))
         return self._source[start : start + node.get("query_location_length", 0)].decode(errors="ignore")
 

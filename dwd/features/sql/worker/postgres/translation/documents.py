@@ -54,11 +54,17 @@ _AS_WRITTEN: LiteralString = f"""CASE WHEN $1 IS NULL OR $1[1] NOT IN ('[', '{{'
     WHEN contains($2::VARCHAR, $1) THEN $1 WHEN json_type(json_extract($2, $3)) = 'VARCHAR' THEN $1
     WHEN contains($2::VARCHAR, {_SPACED}) THEN {_SPACED} WHEN $4 = 'json_extract' THEN $1
     ELSE '#data: this part of a json value would lose its spaces or escapes; cast the value to jsonb'::INT::TEXT END"""
-"""Restores the original spelling. DuckDB extracts compact JSON, but PostgreSQL keeps the document's text."""
+"""SQL that restores the original spacing of an extracted `json` value.
+
+DuckDB extracts compact JSON, but PostgreSQL keeps the document's text.
+"""
 
 
 def normalize_jsonb(context: Context, node: Node) -> Node:
-    """Canonicalizes a computed `jsonb` so that it prints and groups correctly. Inputs to extractions are skipped."""
+    """Converts a computed `jsonb` value to its canonical form, so that it prints and groups correctly.
+
+    This is skipped if the value is only the input to an extraction, such as the -> operator.
+    """
     if node.get("postgres_kind") != "jsonb" or function_name(node) == "unnest":
         return node
     is_extracted = any(function_name(parent).startswith(_EXTRACTING) for parent in context.place.parents[-1:])
@@ -124,7 +130,7 @@ def _extract_member_text(context: Context, document: Node, key: Node) -> Node:
 
 
 def _unquote(member: Node) -> Node:
-    """Returns the text of a `jsonb` value, and a string without its quotes."""
+    """Builds an expression that converts a `jsonb` value to text. A JSON string loses its quotes."""
     sql: LiteralString = "CASE WHEN json_type($1) IN ('ARRAY', 'OBJECT', 'DOUBLE') THEN $2 ELSE ($1 ->> '$') END"
     value = element_variable("JSON[]")
     return fill("$1[1]", for_each(call("list_value", member), fill(sql, value, _format_jsonb(value))))

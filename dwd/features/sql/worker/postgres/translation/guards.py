@@ -1,8 +1,8 @@
 """Prevents errors in expressions that CASE, COALESCE, AND, OR or FILTER should have skipped for a row.
 
-DuckDB turns a subquery into a join, which it computes for all rows before the enclosing expression. A *guard* is one of
-the conditions under which the enclosing expression needs the subquery. This module repeats each guard where the join
-can see it.
+DuckDB turns a subquery into a join, and computes that join for all rows before the enclosing expression. The subquery
+can therefore fail on a row that should never reach it. A *guard* is a condition that must hold for the subquery to be
+needed, such as a WHEN clause. This module copies each guard to where it also filters the join.
 """
 
 from __future__ import annotations
@@ -54,7 +54,10 @@ Guards = tuple[Node, ...]
 
 
 def guard_aggregates(context: Context) -> None:
-    """Guards aggregate arguments with their FILTER, because DuckDB also evaluates them on excluded rows."""
+    """Wraps aggregate arguments in a CASE on the aggregate's FILTER condition.
+
+    DuckDB would otherwise evaluate them, and possibly fail, on rows that the filter excludes.
+    """
     for node in list(walk_nodes(context.tree)):
         condition = node.get("filter") or node.get("filter_expr")
         if condition and not any(map(is_volatile, walk_nodes(condition))):
@@ -168,9 +171,10 @@ class _GuardInserter:
         return next((column(*filter(None, path)) for path in paths), None)
 
     def _correlate(self, query: Node, subquery: Node, is_needed: Node, node: Node) -> None:
-        """Makes uncorrelated parts depend on `is_needed`, because DuckDB would compute them even if no row passes.
+        """Makes the uncorrelated parts of a subquery depend on the guard column `is_needed`.
 
-        The tables of a correlated subquery stay as they are, or DuckDB would compute them once for each outer row.
+        DuckDB would otherwise compute them even if no row passes the guards. The tables of a correlated subquery are
+        left unchanged, or DuckDB would compute them once for each outer row.
         """
         is_correlated = partial(self._is_correlated, self._context.scopes.of(node if "scope" in node else query))
         is_alone = not is_correlated(subquery)

@@ -23,7 +23,7 @@ from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fil
 _KEY: LiteralString = "coalesce(to_json($1)::VARCHAR, error('the key of a JSON object is NULL'))"
 _SORTED: LiteralString = """list_transform(list_sort(list_transform(map_entries(map_from_entries($1)),
     lambda "#pair": (strlen("#pair".key), "#pair".key, "#pair".value))), lambda "#pair": ("#pair"[2], "#pair"[3]))"""
-"""Puts pairs into the order of `jsonb`. A repeated key is an error."""
+"""SQL that sorts key-value pairs as `jsonb` does, shorter keys first. A repeated key is an error."""
 
 
 def _is_binary(context: Context) -> bool:

@@ -28,7 +28,10 @@ _SHIFTED: LiteralString = r"""regexp_replace(regexp_extract($1, '^-') || '0' || 
 
 
 def expand_exponent(number: Node) -> Node:
-    """Writes the text of a number as `jsonb` does. An exponent of more than three digits is an error."""
+    """Builds an expression that rewrites a number's text without its exponent, as `jsonb` prints it.
+
+    An exponent of more than three digits is an error.
+    """
     return fill(_SHIFTED, number, fill(_DIGITS, number), fill(_POINT, number))
 
 

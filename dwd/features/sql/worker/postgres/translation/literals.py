@@ -24,7 +24,10 @@ _DIFFERS = re.compile(
     rf"\\|^\s*+(?:[{{\[]|[+-]?\d*+[.eE][-+\deE]++\s*$|{_MONTH_FIRST.pattern})"
     rf"|{_ROUNDS_UP.pattern}|{_HALF_DAY.pattern}|{_ZONE.pattern}"
 )
-"""Matches the only strings that the two engines can parse differently. Others need no type lookup."""
+"""Matches the strings that PostgreSQL and DuckDB may parse differently.
+
+Only for those strings does the target type need to be looked up.
+"""
 _BYTE_ESCAPE = re.compile(rb"\\(\\|[0-3][0-7]{2}|)")
 _STRING_ESCAPE = re.compile(r"''|\\(?:[0-7]{1,3}|x[0-9a-fA-F]{1,2}|u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|.)", re.DOTALL)
 _CONTROLS = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t"}

@@ -1,6 +1,6 @@
-"""Defines the macros that compute with a `numeric` which DuckDB holds as a DOUBLE.
+"""Defines DuckDB macros for arithmetic on PostgreSQL `numeric` values that DuckDB holds as DOUBLEs.
 
-They keep the translated query short. Their lambdas evaluate each argument once.
+The macros keep the translated query short. They use lambdas so that each argument is evaluated once.
 """
 
 from __future__ import annotations
@@ -17,10 +17,11 @@ _CORRECT_SUM: LiteralString = f"""lambda "#s": CASE
     WHEN abs("#s"[1]) * 4 >= "#s"[2] OR "#s"[2] NOT BETWEEN 1e-280 AND 1e14 THEN "#s"[1]
     ELSE round("#s"[1], CASE WHEN abs("#s"[1] - round("#s"[1], 13 - {_MAGNITUDE})) < "#s"[2] * 7e-16 THEN 13
         WHEN abs("#s"[1]) * 1000 < "#s"[2] THEN 14 ELSE 20 END - {_MAGNITUDE}) END"""
-"""A lambda that corrects a sum, given the sum and the magnitude of its terms.
+"""A SQL lambda that removes rounding error from a sum, given the sum and the magnitude of its terms.
 
-Where terms cancel, their rounding errors move into the first 14 digits: 1.0005 - 1 is 0.00049999999999994. Such a sum
-becomes the decimal that lies within those errors. If there is none, it drops the digits that its terms did not have.
+When terms nearly cancel, their rounding errors reach the first 14 digits: 1.0005 - 1 is 0.00049999999999994. The lambda
+rounds such a sum to a shorter decimal that lies within those errors. If there is no such decimal, it drops the digits
+beyond the precision of the terms.
 """
 _DEFINITIONS: Mapping[str, LiteralString] = {
     # Rounds to 14 significant digits, but keeps the whole digits below 9e15. round() is exact only up to 22 decimals.

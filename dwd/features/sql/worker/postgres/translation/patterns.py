@@ -97,10 +97,11 @@ def _convert_operands(
 def _prepare_extract(
     context: Context, subject: Node, written: Node, flags: Node | None = None
 ) -> tuple[Node, Node, Node]:
-    """Returns the subject, pattern and options for a function that depends on the extent of a match.
+    """Returns the subject, pattern and options for a function whose result depends on where a match ends.
 
-    PostgreSQL takes the longest match, or the shortest if the first quantifier is non-greedy. RE2 takes the first. They
-    agree on each expansion of the pattern, so the query fails if an expansion finds a preferred match.
+    PostgreSQL takes the longest match, or the shortest if the first quantifier is non-greedy. RE2 takes the first match
+    that it finds. The two agree on each variant of the pattern that `_expand` returns. The returned subject therefore
+    tries all variants, and fails the query if one finds a match that PostgreSQL would prefer.
     """
     subject, pattern, flags = _convert_operands(context, subject, written, flags)
     text, letters = context.constant_text(pattern) or "", (context.constant_text(flags) or "").replace("g", "")
@@ -130,7 +131,10 @@ def _prepare_extract(
 
 
 def _prepare_capture(context: Context, *given: Node) -> tuple[Node, Node, Node]:
-    """Returns the operands for a function that uses capture groups, and checks the extent of each group too."""
+    """Works like `_prepare_extract`, for a function that uses capture groups.
+
+    It also adds a check that each group matches the same text as in PostgreSQL.
+    """
     subject, pattern, flags = _prepare_extract(context, *given)
     text, letters = context.constant_text(pattern) or "", (context.constant_text(flags) or "").replace("g", "")
     body = _MODES.sub("", text)
@@ -299,7 +303,10 @@ def _extract_all(context: Context, *given: Node) -> Node:
 
 
 def _translate_matches(context: Context, *given: Node) -> Node | None:
-    """Translates regexp_matches and `~`, which parse alike. In a condition, the function keeps DuckDB's meaning."""
+    """Translates regexp_matches() and the `~` operator, which DuckDB parses into the same node.
+
+    In a condition, regexp_matches() keeps DuckDB's meaning and returns a boolean.
+    """
     parent = context.place.parents[-1]["type"] if context.place.parents else context.place.clause
     if parent != "function" and context.first_word(context.node) != "regexp_matches":
         return call("regexp_matches", *_convert_operands(context, *given))
