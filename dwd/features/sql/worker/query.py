@@ -15,7 +15,7 @@ from dwd.features.sql.worker.files.system import FoundFiles
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Query:
-    """The one query of this process. Nothing that is made for it needs to be cleaned up."""
+    """The state of the only query that this process runs. It needs no cleanup, because the process then exits."""
 
     connection: DuckDBPyConnection
     """The DuckDB connection, whose settings are locked."""

@@ -26,7 +26,7 @@ from dwd.features.sql.core.errors import Failure, temporary_space_error
 
 DIRECTORY = "spill://query"
 PAGE_BYTES = 32 * KIB
-"""DuckDB spills in multiples of this."""
+"""The plaintext size of an encrypted page. DuckDB spills in multiples of this size."""
 NONCE_BYTES = 12
 STORED_BYTES = NONCE_BYTES + PAGE_BYTES + 16
 
@@ -46,7 +46,10 @@ class Spills(AbstractFileSystem):  # type: ignore[misc]
         self._stored_bytes = self._nonce = 0
 
     def reset_for_query(self, bytes_max: int) -> None:
-        """Sets the size limit and creates a fresh key, because all workers inherit this object. Call before writing."""
+        """Sets the size limit and creates a new encryption key. Call it before writing.
+
+        All workers inherit this object from the template process, and would otherwise share one key.
+        """
         self._bytes_max, self._cipher = bytes_max, AESGCM(os.urandom(32))
 
     def isdir(self, path: str) -> bool:
@@ -124,7 +127,10 @@ class Spills(AbstractFileSystem):  # type: ignore[misc]
 
 
 class SpillFile:
-    """An open spill file. Hazard: threads seek and then read or write without a lock, so each has its own position."""
+    """An open spill file.
+
+    Hazard: DuckDB's threads seek and then read or write without a lock, so each thread has its own position.
+    """
 
     def __init__(self, spills: Spills, path: str) -> None:
         self._spills, self._path = spills, path

@@ -82,7 +82,7 @@ def digits_of(kind: str) -> tuple[int, int]:
 
 
 def operands(node: Node) -> Iterator[Node]:
-    """Yields the nearest expressions below a node, apart from types and subqueries."""
+    """Yields a node's direct subexpressions, skipping type expressions and the bodies of subqueries."""
     for field, child in children(node):
         if field not in {"type_expr", "subquery"}:
             yield from (child,) if "class" in child else operands(child)
@@ -108,7 +108,7 @@ def copy_tree(node: Node) -> Node:
 
 
 def fill(template: LiteralString, *given: Node) -> Node:
-    """Returns the expression of a template, with the given nodes in the places of $1, $2 and so on."""
+    """Parses a SQL template into an expression, and substitutes the given nodes for $1, $2 and so on."""
     places = {str(number): node for number, node in enumerate(given, 1)}
     filled = map_tree(_parse_template(template), lambda node: places.get(node.get("identifier", "")))
     if all(template.count(f"${number}") < 2 or _may_repeat(node) for number, node in places.items()):

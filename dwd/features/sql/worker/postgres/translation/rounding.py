@@ -53,7 +53,11 @@ def _may_be_numeric(context: Context, node: Node) -> bool:
 
 
 def _find_terms(node: Node) -> list[Node]:
-    """Returns the operands that a node computes with, chooses from, or rounds by a rule of its own."""
+    """Returns the operands that must reach a node unrounded.
+
+    They are the terms of arithmetic, the branches of CASE and COALESCE, and the arguments of functions that do their
+    own rounding.
+    """
     name = node.get("function_name", "").lower()
     is_arithmetic = KEEPS_KIND.fullmatch(name) or STATISTICS.fullmatch(name) or name in {"div", "width_bucket"}
     return arguments(node) if is_arithmetic else branches(node)
@@ -164,7 +168,10 @@ def _round_groups(context: Context, query: Node, sorted_by: list[Node]) -> None:
 
 
 def _round_untraced_sources(context: Context, query: Node) -> None:
-    """Rounds a subquery that is read through a whole row, PIVOT, or a renamed or modified star."""
+    """Rounds all columns of each subquery in FROM whose columns cannot be traced to their uses.
+
+    This applies if the subquery is read as a whole row, through PIVOT, or through a renamed or modified star.
+    """
     scope = context.scopes.of(query)
     has_modified_star = any(has_star(item) and not is_plain_star(item) for item in query["select_list"])
     names = {

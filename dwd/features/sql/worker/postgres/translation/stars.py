@@ -70,7 +70,7 @@ def _may_repeat_names(context: Context, result: Node) -> bool:
 
 
 def _ambiguous_names(query: Node) -> set[str]:
-    """Returns the names that two different items of the select list have."""
+    """Returns the column names that the select list gives to more than one distinct expression."""
     outlines, tables = defaultdict[str, set[object]](set), defaultdict[str, set[str]](set)
     for name, item in zip(query.get("postgres_names", ()), query["select_list"], strict=False):
         parts = (function_name(part) or fold_case(part.get("column_names", [""])[-1]) for part in walk_nodes(item))

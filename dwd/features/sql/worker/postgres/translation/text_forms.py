@@ -37,7 +37,7 @@ _FIELD: LiteralString = r"""CASE WHEN regexp_matches($1, '^$|[\s(),"\\]')
 
 
 def text_corrections(name: str) -> tuple[tuple[str, str], ...]:
-    """Returns the patterns and replacements that turn DuckDB's text of one of its types into PostgreSQL's."""
+    """Returns the regex replacements that turn DuckDB's text for a value of type `name` into PostgreSQL's text."""
     width, scale = digits_of(name)
     if width and width == scale:
         return ((r"^(-?)\.", r"\10."),)
@@ -45,7 +45,7 @@ def text_corrections(name: str) -> tuple[tuple[str, str], ...]:
 
 
 def as_text(context: Context, node: Node) -> Node:
-    """Returns the cast to text. Unlike `format_as_text`, it spells booleans out."""
+    """Builds a cast to text. Booleans become "true" and "false", whereas `format_as_text` gives "t" and "f"."""
     return cast(node, "VARCHAR") if context.type_of(node) == "BOOLEAN" else format_as_text(context, node)
 
 
@@ -66,7 +66,7 @@ def format_as_text(context: Context, node: Node) -> Node:
 
 
 def is_whole_row(context: Context, node: Node) -> bool:
-    """Returns whether the node is the name of a table."""
+    """Returns whether the node uses a table's name as a value, as `t` does in SELECT t FROM t."""
     scope, path = context.scopes.of(node), [fold_case(part) for part in node.get("column_names", ())]
     if not any([fold_case(alias_of(table))] == path and "function" not in table for table in tables_of(scope.source)):
         return False

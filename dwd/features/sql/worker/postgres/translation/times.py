@@ -31,7 +31,7 @@ _FIELD = re.compile(
 def _translate_date_part(context: Context, field: Node, value: Node) -> Node | None:
     """Translates extract() and date_part().
 
-    Seconds keep their fraction. No field is an integer, so dividing a field keeps the remainder.
+    Seconds keep their fraction. The result is never treated as an integer, so dividing it is not an integer division.
     """
     name, is_extract = (context.constant_text(field) or "").lower(), context.first_word(context.node) == "extract"
     if "identifier" in field or not name:  # the type must not depend on the value
@@ -70,9 +70,9 @@ def as_instant(context: Context, value: Node) -> Node:
 
 
 def minutes_east(zone: str) -> int | None:
-    """Returns a zone's fixed offset east of UTC, or None for a region name.
+    """Returns a zone's fixed offset in minutes east of UTC, or None for a name such as Europe/Berlin.
 
-    Numeric offsets in the input count westward, and abbreviations ignore daylight saving time.
+    A numeric offset in `zone` counts westward, so UTC+2 gives -120. Abbreviations ignore daylight saving time.
     """
     name = zone.upper()
     if offset := _OFFSET.fullmatch(name):

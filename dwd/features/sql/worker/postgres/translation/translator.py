@@ -1,6 +1,9 @@
-"""Applies the rules to the tree of a checked query, prints the result, and has the guard check its names again.
+"""Rewrites a validated query so that DuckDB gives the results that PostgreSQL would.
 
-Invariant: the value of a parameter, and all that is derived from it, stays a parameter.
+It applies the translation rules to the syntax tree, and renders the tree as SQL. The guard then checks the tables and
+functions in that SQL again.
+
+Invariant: a parameter's value, and every value derived from it, stays a parameter and never becomes SQL text.
 """
 
 from __future__ import annotations
@@ -76,7 +79,7 @@ for _signature in _RULES:
 def translate_query(
     connection: duckdb.DuckDBPyConnection, checked: Checked, position: Position
 ) -> tuple[Checked, Position]:
-    """Returns the query with PostgreSQL's meaning, and the map from its offsets to the caller's positions."""
+    """Returns the translated query, and a function that maps its byte offsets to positions in the caller's text."""
     context = _apply_rules(Context(connection, checked), checked, position)
     context.tree = add_overflow_checks(context.tree)
     guard_subqueries(context)
