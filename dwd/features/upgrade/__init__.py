@@ -1,4 +1,5 @@
 """Upgrades a cluster one release at a time, without downtime. It can roll back until the upgrade is finalized.
 
-Jobs enter in `roll`, `rollback` and `finalize`. Requests to pause or resume enter in `service`.
+The modules `roll`, `rollback` and `finalize` hold the jobs' entry points. `service` handles requests to pause or
+resume.
 """

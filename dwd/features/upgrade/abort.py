@@ -1,4 +1,4 @@
-"""Ends an upgrade's job before it reaches the target, by a stop, a rollback or a cancellation."""
+"""Stops, rolls back or cancels an upgrade that has not reached its target release."""
 
 from __future__ import annotations
 
@@ -45,7 +45,10 @@ async def save_upgrade(context: UpgradeContext, job: RunningJob, changed: Upgrad
 
 
 async def stop(context: UpgradeContext, job: RunningJob, upgrade: Upgrade, reason: str) -> DwError:
-    """Stops the upgrade, and returns the job's error. A failed node keeps its restart notices until they expire."""
+    """Marks the upgrade as stopped, and returns the error that the job should raise.
+
+    The notices that announced a failed node's restart are not withdrawn. They stay until they expire.
+    """
     return stopped_error(await save_upgrade(context, job, replace(upgrade, phase=Phase.STOPPED, reason=reason)))
 
 

@@ -1,7 +1,9 @@
-"""Asks DuckDB's binder for the types of expressions. It binds small queries over typed NULLs, and runs none.
+"""Finds the types of expressions by having DuckDB bind small queries, without running them.
 
-Invariants: the guard checks the names in every text before DuckDB binds it. Each source of files is bound at most once,
-and only if the type of a column is asked for.
+In those queries, NULLs of the right type stand in for the columns.
+
+Invariants: the guard checks the names in every query before DuckDB binds it. Each view of files is bound at most once,
+and only if the type of a column is needed.
 """
 
 from __future__ import annotations
@@ -45,7 +47,7 @@ _NUMBERED = re.compile(r"(.*)[_:]\d+")
 
 
 class TypedTree:
-    """The tree of a checked query, whose files are bound already."""
+    """A validated query's syntax tree, with type lookup for its expressions. Its file views must already exist."""
 
     def __init__(self, connection: duckdb.DuckDBPyConnection, checked: Checked) -> None:
         self.connection, self.values = connection, dict(checked.values)
@@ -73,12 +75,15 @@ class TypedTree:
         """For each WITH query, a substitute that selects typed NULLs."""
 
     def parse_and_check(self, text: str) -> tuple[Node, Names]:
-        """Parses a printed text. Raises a DwError if it names a table or function that this query may not use."""
+        """Parses generated SQL. Raises a DwError if it names a table or function that this query may not use."""
         tree = parse(text, lambda _: 0)
         return tree, Names(tree, self._catalogue, self._vocabulary, lambda _: 0)
 
     def columns(self, scope: Scope, source: Node, table: str = "") -> dict[str, str]:
-        """Returns the names and types of `*` or `table.*` in a source. It is empty if they do not bind."""
+        """Returns the name and type of each column that `*` or `table.*` selects from `source`.
+
+        The result is empty if DuckDB cannot bind the source.
+        """
         for joined in tables_of(source):
             if (entry := scope.find_with_query(joined)) and id(entry) not in self._stand_ins:
                 types = self._bind_star(scope, joined | {"column_name_alias": []}, "")
@@ -165,7 +170,7 @@ class TypedTree:
         return self._visible[key]
 
     def _wrap_in_scope(self, scope: Scope, expression: Node) -> Node:
-        """Returns a query of the expression that has only the WITH queries that it needs."""
+        """Returns a query that selects `expression` in `scope`, omitting the WITH queries that it does not need."""
         needed, chain = _table_names(expression), []
         for level in scope.chain():
             needed |= _table_names(level.source or {})
@@ -200,7 +205,7 @@ class TypedTree:
         return map_tree(expression, change)
 
     def _stub_sources(self, query: Node) -> Node:
-        """Hides each table and view behind a WITH query of typed NULLs."""
+        """Returns the query with each table and view replaced by a WITH query that selects NULLs of the same types."""
         query = copy_tree(query)
         for node in walk_nodes(query):
             if node.get("schema_name") == SCHEMA:

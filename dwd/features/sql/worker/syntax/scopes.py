@@ -66,7 +66,10 @@ class Scopes:
         self.order: list[tuple[Node, Place]] = []
         """All nodes. Each comes after its operands, and after the sources and group keys that it reads."""
         self._united: dict[int, list[Node]] = {}
-        """Maps each item in a set operation's first query, or the first VALUES row, to the rest of its column."""
+        """The other expressions that supply the same column in a set operation or VALUES list.
+
+        The key is the `id` of the column's expression in the first query or first row.
+        """
         self._walk(tree, self._add(Scope()), Place())
 
     def of(self, node: Node) -> Scope:
@@ -77,7 +80,9 @@ class Scopes:
         return [node, *self._trace_definitions(node)][-1]
 
     def union_peers(self, node: Node) -> list[Node]:
-        """Returns the further expressions that set operations or VALUES put into this column."""
+        """Returns the expressions that supply this column in the later branches of a set operation, or later VALUES
+        rows.
+        """
         return [peer for origin in self._trace_definitions(node) for peer in self._united.get(id(origin), ())]
 
     def correlate(self, use: Node, has_column: Callable[[Scope], object]) -> None:
@@ -159,7 +164,7 @@ class Scopes:
 
 
 def first_select(query: Node) -> Node:
-    """Returns the SELECT that names the columns of a query."""
+    """Returns the leftmost SELECT of a query, which determines the names of its columns."""
     while query["type"] != "SELECT_NODE":
         query = query.get("left") or query["children"][0]
     return query

@@ -15,7 +15,7 @@ from dwd.features.sql.core.pages import BETWEEN, ITEM, NULL, split_page
 from dwd.features.sql.core.tables import INTEGER, LIST, MAP, NUMBER, TEXT, TIME, TRUTH
 
 PAGES_BEFORE_AHEAD = 4
-"""Read-ahead starts after this many pages, so a scan that a LIMIT ends early wastes no reads."""
+"""The number of pages read before prefetching starts, so that a scan that LIMIT ends early wastes no reads."""
 _TYPES: Mapping[str, pa.DataType] = {
     TEXT: pa.string(),
     INTEGER: pa.int64(),

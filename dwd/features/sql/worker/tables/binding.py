@@ -20,7 +20,10 @@ from dwd.meta.core.shard.ranges import LAST
 def bind_tables(
     connection: duckdb.DuckDBPyConnection, checked: Checked, pages: Callable[[bytes], Iterable[bytes]]
 ) -> tuple[str, ...]:
-    """Registers the tables and returns their plan lines. `pages` runs an encoded scan."""
+    """Registers the query's system tables with DuckDB, and returns the lines that describe their scans in EXPLAIN.
+
+    `pages` takes an encoded scan request, and returns the scan's pages.
+    """
     lines: list[str] = []
     for table, scan in zip(checked.tables, _plan_scans(connection, checked), strict=True):
         columns = (column for column in table.columns if column.name in scan.columns)

@@ -1,7 +1,7 @@
-"""Turns a condition into a filter that admits at least the rows for which the condition is true.
+"""Converts a SQL condition into a scan filter that keeps at least the rows for which the condition is true.
 
-Invariant: a column is narrowed only by a test that is never true for NULL. So a filter holds behind outer joins too.
-An unrecognized condition admits every row, even under NOT.
+Invariant: only a test that is never true for NULL may restrict a column. The filter therefore stays correct for tables
+in outer joins. An unrecognized condition keeps every row, even under NOT.
 """
 
 from __future__ import annotations
@@ -46,8 +46,10 @@ _LIKE = frozenset({"~~", "like_escape"})
 Resolve = Callable[[Node], Column | None]
 """Resolves an expression to a column that supports filter pushdown, or None."""
 Test = tuple[Column, Ranges, bool]
-"""A parsed condition: its column, the value ranges in which it may be true, and whether it is true throughout those
-ranges.
+"""A parsed condition on one column.
+
+It holds the column, the value ranges outside which the condition is never true, and an exactness flag. The flag says
+whether the condition is true for every value in those ranges.
 """
 
 

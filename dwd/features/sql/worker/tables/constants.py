@@ -50,7 +50,7 @@ class Constants:
         return value if isinstance(value, str) else None
 
     def texts(self, node: Node) -> list[str] | None:
-        """Returns the items of a list."""
+        """Returns the strings in a list literal or a list parameter."""
         if function_name(node) == "list_value":
             return self.evaluate_texts(arguments(node))
         value = self._values.get(node["identifier"]) if node["class"] == "PARAMETER" else None

@@ -125,7 +125,7 @@ def _names(node: Node) -> list[str]:
 
 
 def _get_qualifiers(node: Node) -> list[str]:
-    """Returns what stands before the name of a function: `key.lower()` is `lower(key)`."""
+    """Returns the names that precede a function's name. They may be columns: `key.lower()` means `lower(key)`."""
     path: list[str] = node["qualified_name"]["path"] if node.get("class") == "FUNCTION" else []
     return path[:-1]
 
