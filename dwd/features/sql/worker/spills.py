@@ -59,7 +59,7 @@ class Spills(AbstractFileSystem):  # type: ignore[misc]
         return path in self._sizes
 
     def ls(self, *_: Any, **__: Any) -> list[str]:
-        """Returns nothing. DuckDB lists the directory only to clear it, and the template does that."""
+        """Returns an empty list. DuckDB lists the directory only to clear it, and the template process clears it."""
         return []
 
     def size(self, path: str) -> int:
