@@ -90,6 +90,9 @@ def _to_message(incident: Incident) -> pb.IncidentInfo:
 
 
 def _list_subjects(alerts: Sequence[Alert]) -> tuple[str, ...]:
-    """Returns the event subjects for the alerts and their resources. A pending alert adds only its resources."""
+    """Returns the names under which the event history files the alerts and the resources that they concern.
+
+    For a pending alert, only the names of its resources are returned.
+    """
     alert_subjects = (subjects.alert(alert.name) for alert in alerts if alert.name)
     return (*alert_subjects, *(subject for alert in alerts for subject in subjects_of(alert)))

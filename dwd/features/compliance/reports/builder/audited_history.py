@@ -34,12 +34,16 @@ _UNCONFIRMED_CAVEAT = (
     "The cause can be a crash, a quorum recovery or a database edit."
 )
 _Changes = defaultdict[tuple[str, str], list[Change]]
-"""Audit events by the folder of their scope and by their check, newest first."""
+"""Maps a scope's record folder and a check ID to the audit events about that check, newest first."""
 
 
 @frozen
 class AuditedHistory:
-    """The state periods of each check. `caveat` names anything that the audit log could not confirm."""
+    """The history of each check, after comparison with the audit log.
+
+    `spans` lists the periods that each check spent in each state. `caveat` names anything that the audit log could not
+    confirm.
+    """
 
     spans: Mapping[CheckId, tuple[StatePeriod, ...]]
     caveat: str
@@ -74,10 +78,10 @@ async def read_audited_history(context: FeatureContext, scope: Scope, period: Pe
 
 
 async def _read_changes(log: FullLog, query: Query, scope: Scope, period: Period, into: _Changes) -> tuple[str, int]:
-    """Adds the state changes in the audit log to `into`: first those since the period began, then older ones.
+    """Reads the state changes from the audit log and adds them to `into`.
 
-    Returns a caveat for the report, which is empty if no change is missing, and the time from which all changes were
-    read.
+    Changes since the start of the period are read first, then older ones. Returns a caveat and a time. The caveat is a
+    remark for the report, and is empty if no change is missing. All changes since the returned time were read.
     """
     what = "The states"
     try:

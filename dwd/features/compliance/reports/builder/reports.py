@@ -1,4 +1,4 @@
-"""Makes the reports and evidence packages of compliance, and signs their files with the key of the audit log."""
+"""Builds compliance reports and evidence packages, and signs them with the audit log's key."""
 
 from __future__ import annotations
 
@@ -50,7 +50,10 @@ async def assess(context: FeatureContext, scope: Scope) -> Assessment:
 
 
 async def build_compliance_report(context: FeatureContext, scope: Scope, period: Period, origin: Origin) -> Report:
-    """Returns the results of the controls over the period, with a remark wherever samples could not be read."""
+    """Builds a report of the state of each control over the period.
+
+    If samples of some evidence cannot be read, the report says so.
+    """
     assessment, store = await assess(context, scope), CheckStore(meta=context.meta, clock=context.clock)
     if not scope.bucket and (late := await _list_late_scopes(store, scope, period)):
         assessment = replace(assessment, scope=f"{assessment.scope}; only partly covered: {first_few(late, 20)}")
@@ -143,9 +146,10 @@ def _to_sample(record: Record) -> Sample:
 async def stream_evidence_package(
     context: FeatureContext, frameworks: Sequence[Framework], period: Period, origin: Origin, reporting: asyncio.Lock
 ) -> AsyncGenerator[bytes, None]:
-    """Yields the evidence package as a zip file. A failing source ends the stream, so a partial package is unsigned.
+    """Yields the evidence package as chunks of a zip file.
 
-    `reporting` is held while a report is built, but not while the client downloads it.
+    If some evidence cannot be read, the stream ends before the signature, so a partial package is never signed. The
+    lock `reporting` is held while a report is built, but not while the client downloads it.
     """
     reader, catalogues = retention_context(context).history.reader, await asyncio.to_thread(load_control_library)
     heading = {

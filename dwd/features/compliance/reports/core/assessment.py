@@ -1,8 +1,9 @@
-"""Builds assessments and reports from a catalogue of compliance controls and the history of their checks.
+"""Builds assessments and reports from a catalog of compliance controls and the history of their checks.
 
-The state of a compliance control follows from its checks, at one moment and over a period.
-Invariants: a control has the state of its worst check, and a period that of its worst moment. A moment without data
-counts as not assessed.
+An assessment gives the state of each control at one moment, and a report gives it over a period.
+
+Invariants: a control has the state of its worst check. The state over a period is the worst state at any moment in that
+period. A moment without data counts as not assessed.
 """
 
 from __future__ import annotations
@@ -30,7 +31,10 @@ from dwd.features.compliance.reports.core.report import (
 )
 
 LISTED_MAX = 100
-"""A report lists at most this many gaps, and as many exceptions for each check. An evidence package has them all."""
+"""The most gaps that a report lists, and also the most exceptions that it lists for each check.
+
+An evidence package contains all gaps and exceptions.
+"""
 YOURS = Status(state=State.NOT_ASSESSED, why="yours")
 _RANK = list(State).index
 _LAPSED = (State.NOT_ASSESSED, State.VIOLATED)
@@ -71,7 +75,7 @@ def report_of(
     period: Period,
     origin: Origin,
 ) -> Report:
-    """Returns the results of the controls over the period."""
+    """Builds a report for the period from the current assessment, the history of checks and samples of evidence."""
     spans = {result.check: list(clip_and_fill_gaps(history.get(result.check, ()), period)) for result in now.checks}
     checks = {result.check: _assess_over_period(result, spans[result.check], period) for result in now.checks}
     controls = tuple(
@@ -124,7 +128,10 @@ def _combine_statuses(check_ids: Iterable[CheckId], checks: Mapping[CheckId, Che
 
 
 def clip_and_fill_gaps(spans: Iterable[StatePeriod], period: Period) -> Iterator[StatePeriod]:
-    """Yields the sorted state periods, clipped to `period`, and fills the holes between them with gaps."""
+    """Clips the sorted `spans` to `period` and yields them.
+
+    For each time that no span covers, it yields a span that is marked as a gap.
+    """
     reached = period.from_unix_ms
     for span in spans:
         start, end = max(span.from_ms, reached), min(span.to_ms, period.to_unix_ms)
@@ -144,7 +151,8 @@ def status_at_end(spans: Sequence[StatePeriod]) -> Status:
 def status_of_control(checks: Sequence[Status]) -> Status:
     """Returns the status of a control, which has the state of its worst check.
 
-    A control is enforced since its last check became enforced, or violated since the first violation began.
+    An enforced control dates from when the last of its checks became enforced. A violated control dates from the
+    earliest of its current violations.
     """
     if not checks:
         return YOURS

@@ -1,4 +1,5 @@
-"""Compares the stored history of checks, which is not authenticated, with the changes in the audit log.
+"""Compares the stored history of checks with the state changes in the audit log. The stored history is not
+authenticated, so it could have been edited.
 
 Invariants: the comparison only makes a state worse. A logged violation that the history lacks is reported as a
 violation. Any other difference is reported as not assessed, because a crash can lose events.
@@ -17,7 +18,7 @@ from dwd.base.frozen import frozen
 from dwd.features.compliance.enforcement.core.history import GAP_MS, NOT_ENABLED, Entry, Mark, StatePeriod, periods_of
 
 DELIVERY_MS = 10_000
-"""Changes newer than this may not have reached the audit log yet."""
+"""The time allowed for a change to reach the audit log. Newer changes may still be missing from the log."""
 VIOLATION_MISSING = "the audit log has this violation, but the stored history does not"
 UNCONFIRMED = "the audit log does not confirm the stored history"
 _OFF = ""
@@ -26,9 +27,9 @@ _GOOD = (State.ENFORCED, State.NOT_APPLICABLE)
 
 @frozen
 class Change:
-    """An audit event about one check of one scope. An empty state means not enabled.
+    """An audit event that records the state of one check in one scope.
 
-    Self-tests and confirmations have no `before`.
+    An empty state means that the framework was not enabled. `before` is None for self-tests and confirmations.
     """
 
     at_ms: int
@@ -59,7 +60,7 @@ def compute_corrections(
 
 
 def _sort_and_prune(changes: Iterable[Change]) -> list[Change]:
-    """Sorts the events, and omits the self-tests and confirmations that add nothing."""
+    """Sorts the events by time, and drops redundant self-tests and confirmations."""
     logged: list[Change] = []
     for change in sorted(changes, key=lambda event: (event.at_ms, event.before is None)):
         last = logged[-1] if logged else None
@@ -73,9 +74,9 @@ def _sort_and_prune(changes: Iterable[Change]) -> list[Change]:
 
 
 def _proves_violation(change: Change, following: Change, spans: Sequence[StatePeriod]) -> bool:
-    """Returns whether the check was violated between two audit events.
+    """Returns whether the audit log proves that the check was violated between two events.
 
-    A violation does not count if it only seems to continue because the event that ended it was lost.
+    If the event that ended a violation was lost, the violation only seems to continue. That does not count as proof.
     """
     if change.after != State.VIOLATED or not spans:
         return False
@@ -94,7 +95,11 @@ def _skip_clock_skew(spans: Sequence[StatePeriod], logged: str) -> Sequence[Stat
 
 
 def _find_differing(spans: Sequence[StatePeriod], logged: str, logged_at_end: str | None) -> Iterator[StatePeriod]:
-    """Yields the spans between two audit events whose stored state is better than the events support."""
+    """Yields the spans in which the stored history claims a better state than the audit log shows.
+
+    The spans lie between two audit events. `logged` is the state after the first event, and `logged_at_end` is the
+    state before the second.
+    """
     for number, span in enumerate(spans):
         stored = _to_logged_state(span)
         if stored in _GOOD:

@@ -1,4 +1,4 @@
-"""Lays a report out in the form that assessors of its framework know.
+"""Lays out a report in the format that is customary for its compliance framework.
 
 HIPAA is a list of safeguards, PCI-DSS follows the attestation of compliance (AoC), SOC 2 a report of Type II, and
 ISO 27001 the statement of applicability (SoA). All of them end with the same appendices.

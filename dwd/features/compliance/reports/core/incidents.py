@@ -20,7 +20,7 @@ TEXT_CHARACTERS_MAX = 500
 NOTES_MAX = 50
 EVENTS_MAX = 100
 SUBJECTS_MAX = 32
-"""These limits make an incident's timeline fit in one record."""
+"""The most subjects of one incident. With the limits above, it ensures that a timeline fits in one record."""
 
 
 @frozen
@@ -33,7 +33,7 @@ class Incident:
     began_unix_ms: int
     opened_unix_ms: int
     updated_unix_ms: int
-    """For a closed incident, this is when it was closed."""
+    """When the incident was last updated. For a closed incident, this is when it was closed."""
     cause: str = ""
 
 
@@ -49,7 +49,10 @@ class TimelineEntry:
 
 @frozen
 class Timeline:
-    """An incident's notes and events. Events are copied because they expire. `about` lists subjects such as alerts."""
+    """An incident's notes and related cluster events.
+
+    The events are copies, because the originals expire. `about` lists what the incident concerns, such as alerts.
+    """
 
     about: tuple[str, ...] = ()
     notes: tuple[TimelineEntry, ...] = ()
