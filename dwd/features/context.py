@@ -32,7 +32,7 @@ class FeatureContext(AdminContext):
     rng: Rng
     files: Files
     vfs: str
-    """The SQLite VFS of all databases, empty for the system's."""
+    """The name of the SQLite VFS that all databases use. An empty name selects the system's default VFS."""
     paths: Paths
     device_paths: tuple[Path, ...]
     middleware: Middleware
@@ -44,10 +44,10 @@ class FeatureContext(AdminContext):
     drain_seconds: Callable[[], float]
     """Returns how long requests in progress may still take, once the node is stopping."""
     components: dict[object, Any]
-    """The node's parts by their type, and the results of `build` and `per_node`."""
+    """Maps each type to the node's component of that type. It also caches the results of `build` and `per_node`."""
 
     def get(self, kind: type[T]) -> T:
-        """Returns a section of dwd.toml, or one of the parts that `dwd.node.feature_context` lists."""
+        """Returns the object of this type: a section of dwd.toml, or a component from `dwd.node.feature_context`."""
         return cast("T", self.components[kind])
 
     async def build(self, reference: str) -> Any:

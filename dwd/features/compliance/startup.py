@@ -66,7 +66,7 @@ def build_protection_workers(context: FeatureContext) -> tuple[Worker, ...]:
 
 
 def logoff_seconds(context: FeatureContext) -> float:
-    """Returns how long a session may be idle, which is forever while no framework asks for a limit."""
+    """Returns how long a session may be idle, or infinity if no enabled framework requires a limit."""
     view = context.meta.view
     return LOGOFF.of(view.topology()) if CheckId.LOGOFF in switches_of(view).anywhere else math.inf
 

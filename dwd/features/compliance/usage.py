@@ -1,4 +1,4 @@
-"""Decides from memory whether a node needs the enforcer, the checks and their workers."""
+"""Decides whether a node must load the compliance enforcer, checks and workers. It reads only in-memory state."""
 
 from __future__ import annotations
 
@@ -16,12 +16,15 @@ _has_state = has_records("compliance.baseline", "compliance.drift", "compliance.
 
 
 def is_in_use(context: FeatureContext) -> bool:
-    """Returns whether a framework is enabled, or has left records that must still be watched or closed."""
+    """Returns whether a framework is enabled, or records from an earlier one must still be monitored or closed."""
     return bool(switches_of(context.meta.view).scopes) or _has_state(context)
 
 
 def should_watch_settings(context: FeatureContext) -> bool:
-    """Returns whether to monitor settings. A node reports weak cryptography even before a framework is enabled."""
+    """Returns whether the node must monitor its settings for compliance.
+
+    This is also true if the node uses weak cryptography, which it reports even before a framework is enabled.
+    """
     return is_in_use(context) or always_accepts_v2(context) or key_ages(context).of_certificate().too_old
 
 

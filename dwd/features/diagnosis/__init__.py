@@ -1,4 +1,4 @@
 """Diagnoses a deployment: what is wrong, what is slow, and what a node is doing.
 
-The checks of `dwctl doctor` enter in `core.doctor`, measurements in `benchmarks`, and stack dumps in `stacks`.
+`core.doctor` runs the checks of `dwctl doctor`, `benchmarks` takes measurements, and `api.bundle_files` dumps stacks.
 """

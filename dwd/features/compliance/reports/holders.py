@@ -30,10 +30,13 @@ from dwd.objects.access.stored_format import parse_bucket_rules
 from dwd.runtime.turns import run_in_steps
 
 CANARY = "dwd:review-"
-"""The name prefix of the user that the self-test expires. No other user name has a colon."""
+"""The name prefix of the test user whose access the self-test revokes. No other user name contains a colon."""
 RIGHTS_MAX = 40
 RIGHT_CHARACTERS_MAX = 200
-"""Rights beyond these limits are truncated, so that a page of a review fits in one record."""
+"""The longest description of one right.
+
+Rights are truncated to this length and to RIGHTS_MAX per account, so that a page of a review fits in one record.
+"""
 
 
 class Holders:

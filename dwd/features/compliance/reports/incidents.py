@@ -33,7 +33,7 @@ from dwd.meta.records import Kept, Records, retry_on_conflict, zero_padded_name
 
 OPEN_MAX = 200
 INCIDENTS_MAX = 10_000
-"""Incidents are never removed, so this limit keeps them from filling the control group."""
+"""The most incidents that a cluster stores. They are never removed, so they could otherwise fill the control group."""
 LEAD_MS = 15 * 60_000
 """How long before the incident its timeline starts."""
 _OPEN, _CLOSED, _TIMELINE, _COUNT = (f"incident.{kind}" for kind in ("open", "closed", "story", "count"))
@@ -122,7 +122,10 @@ class Incidents:
             yield incident
 
     async def list_latest(self, most: int, *, closed: bool) -> tuple[list[Incident], bool]:
-        """Returns the last `most` incidents in the reverse order of `each`, and whether there are more."""
+        """Returns up to `most` incidents, and whether there are more.
+
+        Open incidents come first, followed by closed ones if `closed` is set. Each group is sorted newest first.
+        """
         newest: deque[Incident] = deque(maxlen=most + 1)
         async for incident in self.each(closed=closed):
             newest.appendleft(incident)
@@ -153,7 +156,10 @@ class Incidents:
         raise NotRefused("incident.not_refused", "an incident could be closed without a cause")
 
     async def _find(self, name: str) -> tuple[Incident, Kept[Timeline]]:
-        """Reads the timeline and then the incident, so the incident is never older than the timeline's revision."""
+        """Returns an incident and its stored timeline. Raises NotFound.
+
+        The timeline is read first, so the incident is never older than the timeline's revision.
+        """
         key = _to_key(name)
         timeline = await self._timelines.find(key)
         record = timeline and (await self._open.find(key) or await self._closed.find(key))

@@ -28,7 +28,7 @@ from dwd.base.units import KIB
 from dwd.features.compliance.reports.core.report import Sample
 
 PIECE_BYTES = 64 * KIB
-"""The bytes compressed between yields to the event loop, and the approximate size of each chunk sent."""
+"""How many bytes are compressed before yielding to the event loop. Each chunk that is sent has about this size."""
 
 
 @frozen

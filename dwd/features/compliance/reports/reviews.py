@@ -54,7 +54,7 @@ DUE_SECONDS_DEFAULT = 14 * DAY_SECONDS
 DUE_SECONDS_MAX = 90 * DAY_SECONDS
 NOTE_CHARACTERS_MAX = 200
 CLUSTER = "the cluster"
-"""The name recorded for the automatic decisions on an overdue review."""
+"""The name that is recorded as the author of automatic decisions, which are made when a review is overdue."""
 
 
 @frozen
@@ -121,10 +121,9 @@ class Reviews:
         return review
 
     async def attest(self, holders: frozenset[str], *, note: str, by: str) -> tuple[Review, list[Entry]]:
-        """Confirms that `holders` may keep their access. An empty set means all undecided holders. Returns the review
-        and the entries of these holders.
+        """Confirms that `holders` may keep their access. An empty set means all undecided holders.
 
-        Raises NotFound, Conflict, InvalidArgument.
+        Returns the review and the entries of these holders. Raises NotFound, Conflict, InvalidArgument.
         """
         note = check_line(note, "the note", NOTE_CHARACTERS_MAX)
         head = await self._find_open_head()
@@ -217,7 +216,11 @@ class Reviews:
     async def _update_page(
         self, name: str, page: _Page, new: dict[str, Entry], *, while_in: Collection[Decision]
     ) -> _Page:
-        """Replaces the entries whose decision is still in `while_in`, which preserves concurrent decisions."""
+        """Writes the `new` entries to the stored page, and returns the page.
+
+        An entry is replaced only if its stored decision is still in `while_in`, so concurrent decisions are not
+        overwritten.
+        """
 
         def merge(current: _Page | None) -> _Page:
             entries = (current or page).entries
@@ -303,7 +306,10 @@ class ReviewWatch:
         return check_review_schedule(self._reviews.list_local(), interval_ms=interval_ms, now_ms=self._clock.unix_ms())
 
     async def self_test(self, _scope: Scope) -> str:
-        """Expires a test user that has no keys. Its name includes the cluster ID, because regions share users."""
+        """Checks that unconfirmed access is revoked, using a test user that has no keys.
+
+        The user's name includes the cluster ID, because regions share users.
+        """
         name = f"{CANARY}{self._cluster}"
         canary = Entry(holder=f"user/{name}", rights=())
         try:

@@ -1,4 +1,4 @@
-"""Access reviews and incidents on one node: their checks, and the worker that lets access expire."""
+"""Builds a node's components for access reviews, including the worker that revokes unconfirmed access."""
 
 from __future__ import annotations
 

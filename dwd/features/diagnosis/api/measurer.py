@@ -1,4 +1,7 @@
-"""Measures disk, network, codec and commit on a running node, with the daemon's own connections and directories."""
+"""Benchmarks the disks, network, erasure coding and Raft commits of a running node.
+
+The benchmarks use the daemon's own connections and directories.
+"""
 
 from __future__ import annotations
 
@@ -24,13 +27,16 @@ from dwd.pb.admin.v1 import diagnosis_pb2 as pb
 from dwd.runtime.config.installation import Installation
 
 PART_SECONDS = 20.0
-"""The time limit of one benchmark. No new target is started after it."""
+"""The time limit of one benchmark. Disks or peers whose measurement has not started by then are skipped."""
 TARGET_SECONDS = 8.0
 PEERS_MAX = 3
 STREAMS = 4
-"""The number of chunks in flight, so that round trips do not limit the measured rate."""
+"""How many chunks the network benchmark sends concurrently, so that round trips do not limit the measured rate."""
 ABSENT_RECORD = "diagnosis/never-kept"
-"""A record that never exists. Deleting it costs a normal commit and changes nothing."""
+"""The path of a record that never exists.
+
+The commit benchmark deletes this record, which costs a normal commit and changes nothing.
+"""
 
 Trial = Callable[[], Awaitable[list[Figure]]]
 

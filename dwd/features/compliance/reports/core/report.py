@@ -93,7 +93,10 @@ class Sample:
 
 @frozen
 class EvidenceResult:
-    """One kind of evidence, with the newest samples of the period. If there are none, no such evidence exists."""
+    """One kind of evidence, with its newest samples from the period.
+
+    An empty `samples` means that no such evidence exists.
+    """
 
     name: str
     about: str
@@ -127,7 +130,10 @@ class Origin:
 
 @frozen
 class Report:
-    """A compliance report, with statuses as of the end of the period. During `gaps`, some check has no results."""
+    """A compliance report, with statuses as of the end of the period.
+
+    `gaps` lists the times for which at least one check has no recorded result.
+    """
 
     notice: str = NOTICE
     origin: Origin
@@ -138,10 +144,9 @@ class Report:
 
 
 def period_of(from_ms: int, to_ms: int, *, now_ms: int) -> Period:
-    """Returns the requested period, cut off at the present. An end of 0 means now, and a start of 0 means DAYS_DEFAULT
-    days before the end.
+    """Returns the requested period, cut off at the present.
 
-    Raises InvalidArgument.
+    An end of 0 means now. A start of 0 means DAYS_DEFAULT days before the end. Raises InvalidArgument.
     """
     end = min(to_ms or now_ms, now_ms)
     start = from_ms or max(0, end - DAYS_DEFAULT * DAY_MS)

@@ -23,7 +23,7 @@ class Decision(StrEnum):
     GONE = "gone"
     """The access had already been removed."""
     SPARED = "spared"
-    """The access was not attested in time, but must not expire. It still needs a decision."""
+    """Nobody confirmed the access in time, but it must not be revoked automatically. It still needs a decision."""
 
 
 UNDECIDED = frozenset({Decision.PENDING, Decision.SPARED})
@@ -38,9 +38,10 @@ class Stage(StrEnum):
 
 @frozen
 class Entry:
-    """The access of one holder: "operator/NAME", "user/NAME", "token/ID" or EVERYONE.
+    """The rights of one account in an access review, and the decision on them.
 
-    `created` distinguishes it from a later holder of the same name.
+    `holder` is "operator/NAME", "user/NAME", "token/ID" or EVERYONE. `created` distinguishes the account from a later
+    one with the same name.
     """
 
     holder: str
@@ -73,10 +74,10 @@ class Review:
 
 
 def reason_to_spare(entry: Entry, staying: Iterable[Entry]) -> str:
-    """Returns why the access must not expire, or "" if it may. `staying` lists the holders that keep their access.
+    """Returns why the access must not be revoked, or "" if it may be.
 
-    An admin expires only if another admin of the same kind stays. Otherwise all of them are spared, because choosing
-    one automatically could keep the wrong admin.
+    `staying` lists the accounts that keep their access. An admin is revoked only if another admin of the same kind
+    stays. Otherwise all those admins keep their access, because choosing one automatically could keep the wrong admin.
     """
     if entry.holder == EVERYONE:
         return "it can only be removed by changing the bucket policy or ACL"
