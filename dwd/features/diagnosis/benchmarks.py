@@ -29,7 +29,10 @@ PAGE_BYTES = 4 * KIB
 PIECE_BYTES = BLOCK_BYTES
 FILE_BYTES_MAX = 64 * MIB
 ROOM_FACTOR = 16
-"""A disk must have this multiple of the file's size free, so that the file takes no space that clients need."""
+"""The free space that a disk benchmark requires, as a multiple of the test file's size.
+
+The margin keeps the file from taking space that clients need.
+"""
 PROFILE = "rs-4-2"
 
 
@@ -42,7 +45,7 @@ def throughput_figure(measure: Measure, target: str, samples: Sequence[float], s
 
 
 def measure_sync(directory: Path, clock: Clock, *, samples: int = SAMPLES_MAX) -> Figure:
-    """Times small durable writes. Like the log's writes, they go to preallocated space. Raises OSError."""
+    """Times small synced writes. They go to preallocated space, as writes to the Raft log do. Raises OSError."""
     page = os.urandom(PAGE_BYTES)
     with tempfile.TemporaryFile(dir=directory, buffering=0) as file:
         _write_and_sync(file.fileno(), page, 0)
@@ -52,7 +55,10 @@ def measure_sync(directory: Path, clock: Clock, *, samples: int = SAMPLES_MAX) -
 
 
 def measure_disk(directory: Path, clock: Clock) -> list[Figure]:
-    """Measures syncs, then writes blocks durably and reads them back past the cache. Raises OSError, NoSpace."""
+    """Measures a disk's sync latency, synced write throughput and uncached read throughput.
+
+    Raises OSError, NoSpace.
+    """
     space = os.statvfs(directory)
     if (free := space.f_bavail * space.f_frsize) < ROOM_FACTOR * FILE_BYTES_MAX:
         raise NoSpace(
@@ -76,7 +82,10 @@ def measure_disk(directory: Path, clock: Clock) -> list[Figure]:
 
 
 def measure_codec(clock: Clock) -> list[Figure]:
-    """Measures how fast blocks are coded, rebuilt after the worst loss they survive, and checksummed."""
+    """Measures the throughput of erasure coding, rebuilding and checksumming blocks.
+
+    The rebuild starts from a block that has lost as many fragments as it can tolerate.
+    """
     profile, block = parse_profile(PROFILE), os.urandom(BLOCK_BYTES)
     surviving = dict(list(enumerate(encode(profile, block)))[profile.parity :])
     trials: list[tuple[Measure, str, Callable[[int], object]]] = [

@@ -152,7 +152,10 @@ def _inspect_disk(path: Path, clock: Clock) -> Disk:
 
 @cache
 def probe_disk_fallbacks(directory: Path) -> tuple[Fallback, ...]:
-    """Probes which fast paths the directory lacks. Blocks. Raises OSError, in which case nothing is cached."""
+    """Tests the directory's file system, and returns the fallbacks that it needs for unsupported features.
+
+    This call blocks. Raises OSError, in which case nothing is cached.
+    """
     with tempfile.TemporaryFile(dir=directory, buffering=0) as file, tempfile.TemporaryFile(dir=directory) as clone:
         file.write(bytes(PROBE_BYTES))
         descriptor = file.fileno()

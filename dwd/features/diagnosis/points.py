@@ -1,4 +1,4 @@
-"""Where other features add checks and facts to `dwctl doctor`."""
+"""Defines the extension points through which other features add checks and facts to `dwctl doctor`."""
 
 from __future__ import annotations
 

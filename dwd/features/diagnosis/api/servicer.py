@@ -86,7 +86,10 @@ class DiagnosisServicer(diagnosis_pb2_grpc.DiagnosisServicer):
         return pb.PingReply()
 
     def _node(self, name: str) -> NodeId:
-        """Resolves a node name. This node's own ID needs no copy of the control group. Raises NotFound."""
+        """Returns the ID of the named node. Raises NotFound.
+
+        An empty name or this node's own ID is resolved even without a local copy of the control group.
+        """
         if name in {"", hex_id(self._context.node)}:
             return self._context.node
         return node_named(self._context.meta.view.topology(), name).node

@@ -1,4 +1,7 @@
-"""Gathers facts for `dwctl doctor`. Each source returns a function that adds its results to `Facts`."""
+"""Gathers facts for `dwctl doctor`.
+
+Each public function reads one source of facts, and returns a callback that adds the results to a `Facts` object.
+"""
 
 from __future__ import annotations
 

@@ -12,7 +12,7 @@ from dwd.features.diagnosis.core.machine import Machine
 
 
 class Source(StrEnum):
-    """Where facts come from. Each source may fail by itself."""
+    """A source of facts. Each source can fail independently of the others."""
 
     STATUS = "status"
     MACHINES = "machines"
@@ -32,7 +32,7 @@ class Node:
     up: bool = True
     version: str = ""
     clock_offset_seconds: float = 0.0
-    """The distance from the median of a quorum's clocks. It is positive when this clock is ahead."""
+    """The offset of this node's clock from the median of a quorum's clocks. It is positive when this clock is ahead."""
     in_maintenance: bool = False
     failed_over: bool = False
     audit_waiting: int | None = None
@@ -77,7 +77,7 @@ class Bucket:
     profile: str
     survives_devices: int
     shortfall: str = ""
-    """What the cluster lacks for the profile."""
+    """Explains why the cluster cannot fully provide the bucket's redundancy profile. It is empty if the cluster can."""
 
 
 @frozen
@@ -153,7 +153,7 @@ class Facts:
     staged_layout_ms: int = 0
     """When the layout that awaits an operator was staged, or 0 if there is none."""
     of_features: Mapping[str, Any] = field(default_factory=dict)
-    """The results of the sources that features add. A source that failed has no entry."""
+    """The facts that other features gathered, by source name. A source that failed has no entry."""
     regions: tuple[str, ...] = ()
-    """The members of the federation, witnesses among them."""
+    """The names of all regions in the federation, including witnesses."""
     missing: Mapping[str, str] = field(default_factory=dict)

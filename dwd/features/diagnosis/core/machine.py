@@ -70,7 +70,10 @@ class Machine:
     unreached: Mapping[str, str] = field(default_factory=dict)
     """The error for each peer that this node could not reach."""
     detours: Mapping[str, str] = field(default_factory=dict)
-    """Maps each peer without a normal route to its relay node, or to "" if only small packets get through."""
+    """The peers that this node cannot reach normally.
+
+    The value is the name of the node that relays the traffic, or "" if only small packets get through.
+    """
     fallbacks: tuple[str, ...] = ()
     missing_sql_protections: tuple[str, ...] = ()
     """The sandbox protections that the node's last SQL worker lacked. This is empty until the first query."""

@@ -14,13 +14,19 @@ from dwd.features.diagnosis.core.machine import FULL_CRITICAL, Disk
 SYNC_SECONDS_MAX = 0.05
 """The highest healthy sync latency. Even a spinning disk without a cache syncs in half this time."""
 FULL_WARNING = 0.85
-"""With the default reserve, a device that is this full accepts no more writes."""
+"""The used share of a disk at which the check warns.
+
+With the default reserve, a device that is this full accepts no more writes.
+"""
 VOLATILE = frozenset({"tmpfs", "ramfs"})
 REMOTE = ("nfs", "cifs", "smb", "9p", "ceph", "fuse")
 QUEUEING_FAIRLY = frozenset({"bfq", "cfq"})
 NOT_QUEUEING = frozenset({"none", "noop"})
 VIRTUAL = ("vd", "xvd", "loop", "dm-", "md", "rbd", "nbd")
-"""Virtual disks often claim to be rotational, and the layer below them schedules the I/O."""
+"""The name prefixes of virtual disks.
+
+Such disks often claim to be rotational, but need no I/O scheduler, because the layer below them has its own.
+"""
 SILENT = frozenset({"hung", "failed", "read_only"})
 SCRUB_PERIODS_MAX = 2
 

@@ -32,7 +32,7 @@ EFFECTS: Mapping[str, tuple[str, str]] = {
         "cat /sys/kernel/security/lsm # requires Linux 5.13 and landlock in this list",
     ),
 }
-"""What each fallback costs, and the command that helps."""
+"""Maps each fallback to a description of its drawback and a command to suggest to the operator."""
 _UNKNOWN_FALLBACK = ("a fallback is in use", "dwctl upgrade status # a newer release reports the details")
 
 
@@ -53,7 +53,7 @@ def fast_path(facts: Facts) -> Iterator[DoctorFinding]:
 
 
 def _list_fallbacks(machine: Machine) -> Iterator[tuple[str, str]]:
-    """Yields each fallback that costs this node something, and where it is used."""
+    """Yields the name and location of each fallback that affects this node. The location is the node or a directory."""
     for name in machine.fallbacks:
         yield name, machine.node
     for disk in machine.disks:

@@ -21,7 +21,7 @@ ALIKE = (
 """The dwd.toml keys that must have the same value on all nodes."""
 LOG_LEVEL = "telemetry.log_level"
 SETTINGS = (*ALIKE, LOG_LEVEL)
-"""All keys that checks look at."""
+"""All dwd.toml keys that the checks examine."""
 
 
 @check(

@@ -12,7 +12,7 @@ from dwd.features.diagnosis.core.facts import Facts, Source
 NEARLY_ALL = 0.9
 SWAPPED_BYTES_MAX = 32 * MIB
 DESCRIPTORS_USUAL = 65_536
-"""The limit in deploy/systemd/dwd.service."""
+"""The file descriptor limit that deploy/systemd/dwd.service sets."""
 
 
 @check(
