@@ -42,7 +42,7 @@ def describe_process(root: Path = ROOT) -> Process:
 
 
 def _list_children(root: Path) -> list[Path]:
-    """Returns the folder of each worker and device process, which share the daemon's limits."""
+    """Returns the /proc directory of each gateway worker and device process. They share the daemon's limits."""
     numbers = read_kernel_file(root / f"proc/self/task/{os.getpid()}/children").split()
     return [root / "proc" / number for number in numbers]
 

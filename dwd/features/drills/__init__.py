@@ -1,4 +1,4 @@
 """Runs disaster recovery drills, measures their RTO and RPO, and reports on them.
 
-A drill enters as the job `drill.run` in `job`, which runs one of the `scenarios`.
+The module `job` implements the job `drill.run`, which runs one of the `scenarios`.
 """

@@ -28,7 +28,10 @@ class Signer:
 
 
 class Archive:
-    """Stores finished reports and a single draft, because only one drill runs at a time."""
+    """Stores the reports of finished drills, and the draft report of the running drill.
+
+    One draft is enough, because only one drill runs at a time.
+    """
 
     def __init__(self, dr: DrContext) -> None:
         self._reports, self._drafts = dr.records("drill.report", Report), dr.records("drill.draft", Report)
@@ -57,7 +60,10 @@ class Archive:
         await self._reports.put(f"{report.scenario}/{zero_padded_name(job.id)}", report, fence=job.fence)
 
     def verdicts(self) -> dict[str, Point]:
-        """Returns each scenario's last drill that was not stopped, from the local control group replica."""
+        """Returns the result of each scenario's latest drill, ignoring drills that were stopped.
+
+        It reads this node's copy of the control group.
+        """
         return {record.name: record.value for record in self._verdicts.read_local(self._view)}
 
     async def find(self, scenario: str, job: JobId) -> Report | None:
@@ -69,7 +75,10 @@ class Archive:
         return [record.value async for record in self._reports.each(f"{scenario}/")]
 
     async def get_report(self, name: str) -> Report:
-        """Returns a job's report, or a scenario's newest. Raises NotFound, InvalidArgument."""
+        """Returns the report of the job `name`, or the newest report if `name` is a scenario.
+
+        Raises NotFound, InvalidArgument.
+        """
         if name in SCENARIO_INFO:
             reports = await self.history(name)
         else:

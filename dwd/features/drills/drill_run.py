@@ -53,7 +53,10 @@ class DrillRun:
         self._declared = dr.clock.monotonic()
 
     async def note(self, text: str, *, then: str = "") -> None:
-        """Adds an event to the timeline, durably. `then` says what the job waits for next."""
+        """Adds an event to the report's timeline, and saves the draft report.
+
+        `then` describes what the job waits for next.
+        """
         event = Event(unix_ms=self.dr.clock.unix_ms(), text=one_line(text))
         self.report = replace(self.report, timeline=(*self.report.timeline, event))
         await Archive(self.dr).save_draft(self.job, self.report)

@@ -44,7 +44,10 @@ async def receive_identity(drill: DrillRun) -> bytes:
 
 
 async def send_identity(dr: DrContext, job: JobId, identity: bytes, *, deadline: float) -> None:
-    """Hands the identity over once the drill asks for it. Raises InvalidArgument, NotFound, Conflict."""
+    """Waits until the drill asks for the escrow identity, and then sends it encrypted.
+
+    Raises InvalidArgument, NotFound, Conflict.
+    """
     if not 0 < len(identity) <= IDENTITY_BYTES_MAX:
         raise InvalidArgument("drill.identity", "invalid identity", hint="pass a file created by `dwctl backup keygen`")
     envelopes = dr.records(_KIND, Envelope)

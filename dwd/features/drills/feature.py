@@ -1,4 +1,4 @@
-"""Rehearses disasters, and measures how long recovery takes and what it loses."""
+"""Declares the drills feature, which simulates disasters and measures recovery time and data loss."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ _WORKERS = "dwd.features.drills.wiring:workers"
 
 @cache
 def _has_leftovers(scratch: Path) -> bool:
-    """Returns whether old drill directories exist. It is cached, because this process cleans up its own drills."""
+    """Returns whether an earlier process left drill directories behind.
+
+    The result can be cached, because this process cleans up after its own drills.
+    """
     return any(scratch.glob("drill-*"))
 
 

@@ -29,7 +29,7 @@ POLL_SECONDS = 0.25
 
 @frozen
 class Injection:
-    """A node that is taken out of service, or a region whose clients are moved."""
+    """A fault that a drill injected into the real cluster: a drained node or a failed-over region."""
 
     job: JobId
     what: str
@@ -43,7 +43,10 @@ def injections(dr: DrContext) -> Records[Injection]:
 
 
 async def run_child(dr: DrContext, job: RunningJob, kind: str, arguments: Mapping[str, str]) -> JobRow:
-    """Runs a job on behalf of a drill, never by force. Raises DwError unless it succeeds."""
+    """Runs another job on behalf of a drill, and waits for it to finish.
+
+    The job is never forced past its safety checks. Raises DwError unless it succeeds.
+    """
     jobs = dr.jobs
     plan, digest = await jobs.plan(kind, arguments, force=False)
     command = CreateJob(
@@ -59,7 +62,7 @@ async def run_child(dr: DrContext, job: RunningJob, kind: str, arguments: Mappin
 
 
 async def advance_fault_revert(dr: DrContext, job: JobId) -> bool:
-    """Takes the next step of undoing what a drill injected, and returns whether nothing is left."""
+    """Takes the next step in reverting a drill's injected fault. Returns whether the fault is fully reverted."""
     record = await injections(dr).find(job_name(job))
     if record is None:
         return True

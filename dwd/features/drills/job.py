@@ -52,7 +52,7 @@ from dwd.runtime.observability.metrics import Audience
 BEAT_SECONDS = 0.2
 LOOK_SECONDS = 2.0
 BAD_LOOKS_MAX = 3
-"""A problem counts after this many consecutive health checks, so one slow reply does not stop a drill."""
+"""How many health checks in a row must fail to stop a drill. One slow reply should not be enough."""
 UNDO_SECONDS = 120.0
 _OUTCOMES = {Result.PASSED: Outcome.SUCCESSFUL, Result.FAILED: Outcome.FAILED, Result.TIMED_OUT: Outcome.TIMED_OUT}
 
@@ -73,7 +73,10 @@ class _Details:
 
 
 class DrillKind:
-    """Implements `JobKind`. `troubles` returns the reasons why the cluster is not healthy."""
+    """Plans and runs drills as a `JobKind`.
+
+    The callback `troubles` returns the reasons why the cluster is unhealthy.
+    """
 
     name = KIND
 
@@ -146,6 +149,7 @@ class DrillKind:
         job.conclude(f"{report.scenario} passed: " + ", ".join(f"{name} {figure}" for name, figure in report.figures()))
 
     async def cancelled(self, job: RunningJob) -> None:
+        """Cleans up after the job was canceled: reverts the injected faults and stores the report."""
         await self._revert_and_save_report(job, "an operator stopped the drill")
 
     async def _load_run(self, job: RunningJob) -> DrillRun:

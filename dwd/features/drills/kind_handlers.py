@@ -1,4 +1,4 @@
-"""The schedules of drills, and canaries, in a configuration file."""
+"""Reads and applies the drill schedules and canary settings of a cluster configuration file."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Recognizes the bucket of the canaries, so that cluster files neither export nor prune it."""
+"""Recognizes the canary bucket, so that it is neither exported to a cluster file nor pruned when one is applied."""
 
 from __future__ import annotations
 

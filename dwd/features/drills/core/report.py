@@ -1,4 +1,4 @@
-"""What a drill did and found, and the verdict that follows from it."""
+"""Defines the report of a drill, and the rules that decide whether the drill passed."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ class Check:
 
 @frozen
 class Point:
-    """One drill in a trend."""
+    """A summary of one drill. Reports list these summaries to show the trend over time."""
 
     job: str
     began_unix_ms: int
@@ -90,7 +90,7 @@ class Report:
     trend: tuple[Point, ...] = ()
 
     def figures(self) -> list[tuple[str, Figure]]:
-        """Returns the figures with their names."""
+        """Returns the RTO and RPO measurements, each with its display name."""
         at_client = [("Client RTO", self.client_rto)] if self.client_rto else []
         return [("RTO", self.rto), *at_client, ("RPO", self.rpo)]
 
@@ -110,7 +110,10 @@ class Report:
 
 
 def with_verdict(report: Report) -> Report:
-    """Judges a drill that ran to its end. It passes if every check holds and every figure meets its objective."""
+    """Returns the report of a completed drill, marked as passed or failed.
+
+    The drill passes if every check succeeded and every RTO and RPO measurement meets its objective.
+    """
     failures = (
         *_list_failed_checks(report),
         *(f"{name} is {figure}" for name, figure in report.figures() if not figure.met),

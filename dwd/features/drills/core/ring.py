@@ -1,4 +1,4 @@
-"""Generates and verifies canaries, which are numbered writes to a ring of keys.
+"""Generates and verifies canaries: numbered test objects that are written to a fixed set of keys in rotation.
 
 The newest canary's number determines the expected content of every key.
 """

@@ -1,4 +1,4 @@
-"""Rehearses the loss of a node: killed in a scratch cluster, or emptied in the real one."""
+"""Simulates the loss of a node, by killing one in a scratch cluster or by draining one in the real cluster."""
 
 from __future__ import annotations
 

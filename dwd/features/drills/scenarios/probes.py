@@ -60,7 +60,10 @@ class Probes:
         return lost
 
     def record_rpo(self, lost: Collection[int], *, newest: int) -> None:
-        """Records the RPO. `newest` is the last object before the disaster."""
+        """Records the RPO, given the numbers of the `lost` test objects.
+
+        `newest` is the number of the last object that was written before the disaster.
+        """
         since = [self._began, *self.acknowledged][min(lost, default=newest + 1)]
         self._drill.record_rpo(self.acknowledged[newest] - since, RPO_BASIS)
 
@@ -73,7 +76,7 @@ async def new_bucket(drill: DrillRun, scratch: ScratchCluster) -> str:
 
 
 async def fetch(bucket: RemoteBucket, key: str) -> bytes | None:
-    """Returns a small object, or None where there is none."""
+    """Returns the content of a small object, or None if it does not exist."""
     try:
         reader = await bucket.open(key)
     except NotFound:

@@ -1,4 +1,4 @@
-"""Checks that each daemon has the fast paths of its Python, libraries, kernel and file systems."""
+"""Reports slow fallbacks that a daemon uses because Python, a library, the kernel or a disk lacks a feature."""
 
 from __future__ import annotations
 
