@@ -1,4 +1,4 @@
 """Intrusion detection: watches the requests of all APIs for attacks, and throttles or locks out their senders.
 
-A request enters at `middleware`. `worker` reports the counts to the control leader, which runs the detectors.
+`middleware` counts requests. `worker` reports the counts to the control leader, which runs the detectors.
 """

@@ -1,4 +1,4 @@
-"""The Monitor service. Operators also end lockouts and edit the allow-list through it."""
+"""Implements the Monitor service, through which operators see attacks, end lockouts and edit the allow-list."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rehearses `cluster recover` in its worst case: the one survivor is a voter that had fallen behind."""
+"""Tests `cluster recover` in its worst case, where the only surviving voter lacks the latest log entries."""
 
 from __future__ import annotations
 

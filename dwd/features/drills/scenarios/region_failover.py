@@ -1,7 +1,7 @@
 """Rehearses a region failover: unplanned in a scratch federation, or planned in the real one.
 
 A client writes all through the drill, with a load balancer in front of it.
-Source: deploy/haproxy/regions.cfg for the probes and their timing.
+Source: deploy/haproxy/regions.cfg for the health checks and their timing.
 """
 
 from __future__ import annotations
@@ -129,7 +129,10 @@ class CutRegion:
 
 
 class PlannedMove:
-    """The scenario for a real, planned failover. It runs in the target region, where it can observe writes."""
+    """The scenario that performs a planned failover of a real region.
+
+    It runs in the region that takes over, where it can observe writes.
+    """
 
     def __init__(self, dr: DrContext, failover: FailoverContext) -> None:
         self._dr, self._failover = dr, failover

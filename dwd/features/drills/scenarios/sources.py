@@ -31,7 +31,7 @@ _BAD_REQUEST_CODES = frozenset({"repository.no_such_backup", "repository.not_cov
 
 @frozen
 class Source:
-    """The state at `stamp`, which consists of a backup and the changes archived after it."""
+    """The state that a drill restores: a backup, plus the changes that were archived after it up to `stamp`."""
 
     manifest: Manifest
     stamp: Stamp
@@ -140,7 +140,7 @@ async def restore_into(
 
 
 async def _resolve_repository_access(dr: DrContext, location: str, folder: Path) -> tuple[str, dict[str, str]]:
-    """Returns a location and an environment by which a process without a cluster reaches the repository."""
+    """Returns the location and the environment variables that a standalone process needs to open the repository."""
     if location.startswith("/"):
         return location, {}
     remote, _, path = location.partition(":")

@@ -28,7 +28,10 @@ from dwd.runtime.processes import wait_for_exit
 CLEAR_SECONDS = 30.0
 DAEMON_BYTES = 256 * MIB
 KEPT_FREE_SHARE = 0.07
-"""The fraction of the disk left free. It exceeds the default device reserve, below which nodes refuse writes."""
+"""The fraction of the disk that a drill must leave free.
+
+It is larger than the default device reserve, below which nodes refuse writes.
+"""
 _CLIENT = "dwctl"
 """The CLI package, which is only started as a process and never imported here."""
 _PREFIX = "drill-"
@@ -72,7 +75,10 @@ class ScratchDirectory:
 
 @asynccontextmanager
 async def scratch_dir(scratch: Path) -> AsyncIterator[ScratchDirectory]:
-    """Yields a new directory below `scratch`. Nothing in it outlives the block, or this process."""
+    """Creates and yields a new directory below `scratch`.
+
+    Its files and processes are removed when the `with` block ends or this process dies.
+    """
     root = _create_directory(scratch)
     watcher = None
     try:
@@ -117,6 +123,9 @@ def _create_directory(scratch: Path) -> Path:
 
 
 def _spawn_module(module: str, *words: str, **options: Any) -> subprocess.Popen[bytes]:
-    """Starts a module of this installation. The event loop's API would fork the daemon while gRPC's threads run."""
+    """Starts a Python module of this installation as a subprocess.
+
+    The event loop's subprocess API is avoided, because it would fork the daemon while gRPC's threads run.
+    """
     command = [sys.executable, "-m", module, *words]
     return subprocess.Popen(command, start_new_session=True, **options)  # noqa: S603 - no shell reads the words

@@ -17,7 +17,7 @@ from zlib import crc32
 from dwd.base.frozen import frozen
 
 USES_MAX = 1_000
-"""A soft limit on rows.
+"""A soft limit on the number of `Use` rows in one report.
 
 Above half the limit, unsigned requests get no new rows. Above the limit, signed requests are counted without a bucket.
 """
@@ -35,16 +35,20 @@ SECRET_BYTES = 16
 FOLLOWED_MAX = 4_096
 SAMPLE_BYTES_MIN = 128
 RANDOM_SHARE = 0.85
-"""A sample looks random if it has this share of the distinct byte values expected of random data.
+"""The threshold above which a sample of bytes counts as random.
 
-Text has less than two thirds of them.
+It is the sample's number of distinct byte values, divided by the number expected of random data. Text stays below two
+thirds.
 """
 _COMPRESSED_MAGIC = (
     *(b"\x1f\x8b", b"\x28\xb5\x2f\xfd", b"BZh", b"\xfd7zXZ", b"\x04\x22\x4d\x18", b"\xff\x06\x00\x00sNaPpY"),
     *(b"PK\x03\x04", b"7z\xbc\xaf", b"Rar!", b"PAR1", b"ORC", b"Obj\x01", b"%PDF"),
     *(b"\xff\xd8\xff", b"\x89PNG", b"GIF8", b"RIFF", b"OggS", b"ID3", b"fLaC", b"\x1a\x45\xdf\xa3"),
 )
-"""The magic numbers of compressed formats. Such data looks random too, but encryption destroys the number."""
+"""The magic numbers that start compressed files.
+
+Compressed data looks as random as encrypted data, but an encrypted file no longer starts with its magic number.
+"""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -62,7 +66,7 @@ class Use:
     """An estimate of the objects that were read and then overwritten with random bytes."""
     listed: bool = False
     regranted: bool = False
-    """The policy or the access list of the bucket was changed."""
+    """Whether the caller changed the bucket's policy or ACL."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -72,7 +76,7 @@ class Failures:
     address: str
     count: int = 0
     keys: dict[str, int] = field(default_factory=dict)
-    """How often each key that exists was given with a wrong secret."""
+    """The number of sign-ins with a wrong secret, for each existing access key."""
     unknown: set[int] = field(default_factory=set)
 
 
@@ -154,7 +158,11 @@ class Overwrites:
                 self._counted.popitem(last=False)
 
     def record_write(self, who: str, bucket: str, key: str, sample: bytes) -> int:
-        """Estimates how many encrypted objects this sampled write represents. A rewritten object counts only once."""
+        """Checks whether a write replaces an object that the account has read with data that looks encrypted.
+
+        If so, returns ONE_IN, the number of objects that each tracked object stands for. Otherwise returns 0. An object
+        that is overwritten repeatedly counts only once.
+        """
         if not self.is_tracked(key):
             return 0
         mark = hash((who, bucket, key))

@@ -1,4 +1,7 @@
-"""Runs the reports of all nodes through the detectors, at a limited rate, and detects misuse of accepted requests."""
+"""Runs the attack detectors on the activity reports of all nodes, and limits the rate of recorded detections.
+
+It also contains the detectors for accepted requests, such as floods and mass deletes.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +37,7 @@ _MESSAGES = {
 
 
 class Analyzer:
-    """Keeps the sliding windows of the whole cluster."""
+    """Runs all detectors, and holds their sliding-window counts for the whole cluster."""
 
     def __init__(self) -> None:
         self._guessing, self._misuse = SignInDetectors(), Misuse()

@@ -29,7 +29,7 @@ class SignInDetectors:
 
     def __init__(self) -> None:
         self.by_address = Counts(HOUR_SECONDS)
-        """All failures, for operators to look at."""
+        """The number of failed sign-ins from each address in the last hour. It is shown to operators."""
         self._wrong = Counts(TABLE[Detector.BRUTE_FORCE].seconds)
         self._different = {detector: Members(TABLE[detector].seconds) for detector in _MESSAGES}
 

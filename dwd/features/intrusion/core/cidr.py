@@ -7,13 +7,13 @@ from ipaddress import IPv4Network, IPv6Network, ip_network
 
 REMEMBERED_MAX = 1_024
 _HOST_BITS = {4: 32, 6: 64}
-"""One customer has a whole /64 of IPv6, so that counts as one address."""
+"""The prefix length that counts as one address, by IP version. In IPv6, one customer has a whole /64."""
 _NETWORK_BITS = {4: 24, 6: 48}
 
 
 @lru_cache(maxsize=REMEMBERED_MAX)
 def parse_cidr(text: str) -> IPv4Network | IPv6Network | None:
-    """Returns None for a text that is neither an address nor a network."""
+    """Parses an IP address or a CIDR network. Returns None if the text is neither."""
     try:
         place = ip_network(text.partition("%")[0], strict=False)
     except ValueError:
@@ -30,7 +30,10 @@ def format_cidr(place: IPv4Network | IPv6Network) -> str:
 
 @lru_cache(maxsize=REMEMBERED_MAX)
 def cidrs_of(address: str) -> tuple[str, str]:
-    """Returns the address as it is counted, and its network. Both are empty for an invalid address."""
+    """Returns the host and the network under which requests from this address are counted.
+
+    For IPv4 these are the address and its /24, and for IPv6 its /64 and /48. Both are empty for an invalid address.
+    """
     place = parse_cidr(address)
     if place is None:
         return "", ""

@@ -1,4 +1,4 @@
-"""One round of analysis: its inputs, and the choice of an action for each detection.
+"""Holds the inputs and results of one round of attack analysis, and chooses the action for each detection.
 
 Invariant: no action locks out the last administrator, or a caller without a key or token.
 """
@@ -16,7 +16,7 @@ from dwd.features.intrusion.core.lockouts import Allowance, Lockout, Lockouts, S
 from dwd.features.intrusion.core.settings import Policy
 
 CHANGES_MAX = 50
-"""The approximate limit per round on changed lockouts, and on accounts whose known networks change.
+"""About how many lockouts one round may change. The same limit applies to accounts whose known networks change.
 
 An attack that continues is detected again in a later round.
 """
@@ -37,7 +37,11 @@ class Detection:
 
 
 class Round:
-    """Collects detections (`findings`), changes to `lockouts`, and the networks that accounts have `learnt`."""
+    """The inputs and results of one analysis of activity reports.
+
+    `findings` collects the detections, and `lockouts` tracks changed lockouts. `learnt` holds each account's updated
+    known networks.
+    """
 
     def __init__(
         self, *, now_ms: int, policy: Policy, directory: Directory, lockouts: Lockouts, allowances: Sequence[Allowance]
@@ -67,7 +71,11 @@ class Round:
         new_network: bool = False,
         spared: str = "",
     ) -> None:
-        """Takes the policy's action on a detection. `spared` gives a reason to do no more than alert."""
+        """Records a detection, and takes the action that the policy sets for its detector.
+
+        If `spared` is given, it explains why the subject must not be throttled or locked out. An alert is raised
+        instead.
+        """
         answer, lockout = self.policy.answers[detector], None
         if answer is Action.AUTO:
             answer = TABLE[detector].strong if new_network else Action.ALERT
@@ -100,10 +108,10 @@ class Round:
         return self.lockouts.impose(subject, answer, detector, self.policy.lockout_seconds, self.now_ms)
 
     def _is_last_admin(self, subject: Subject) -> bool:
-        """Returns whether the subject is an administrator and no other of its kind has an unlocked credential.
+        """Returns whether locking out the subject would leave no administrator of its kind with an unlocked credential.
 
-        The kinds are users and tokens, which cannot replace each other. Anyone can get a key locked at one address, so
-        such lockouts are ignored when the subject's key is itself misused.
+        The kinds are users and tokens, which cannot replace each other. If the subject's key is itself being misused,
+        other administrators' lockouts at specific addresses are ignored. Anyone can cause those by failing to sign in.
         """
         own = self.directory.credential(subject.credential) if subject.credential else None
         if own is None or not own.admin_since_ms:
