@@ -26,7 +26,7 @@ class LockoutFilter:
         self._directory, self._policy, self._clock = directory, policy, clock
         self._lockouts = Lockouts()
         self._allowances: Sequence[Allowance] = ()
-        self._build_rate_limiter = _build_rate_limiter(policy)
+        self._rate_limiter = _build_rate_limiter(policy)
         self._next_end_ms = math.inf
         self.suspects: frozenset[str] = frozenset()
         self.on_follow: Callable[[frozenset[str]], None] = lambda _: None
@@ -34,7 +34,7 @@ class LockoutFilter:
     def update(self, policy: Policy, lockouts: Iterable[Lockout], allowances: Sequence[Allowance]) -> None:
         """Loads the current policy, lockouts and allow-list of the control group."""
         if policy.slow_rate != self._policy.slow_rate:
-            self._build_rate_limiter = _build_rate_limiter(policy)
+            self._rate_limiter = _build_rate_limiter(policy)
         active = [lockout for lockout in lockouts if policy.watching and self._clock.unix_ms() < lockout.until_ms]
         self._policy, self._lockouts, self._allowances = policy, Lockouts(active), allowances
         self.suspects = frozenset(lockout.subject.credential for lockout in active if lockout.subject.credential)
@@ -56,14 +56,14 @@ class LockoutFilter:
 
         It is called before the credential is verified, and again afterwards with `proved` set.
 
-        Guesses are throttled before they are verified. A key's own requests are throttled afterwards, so that an
-        attacker cannot use up their rate.
+        A throttle on secret guessing applies before verification. A throttle on a misused key applies after
+        verification, so that an attacker without the secret cannot use up the key's allowed rate.
         """
         for lockout in self._find_lockouts(credential, address):
             if lockout.answer is Action.LOCK:
                 raise self._find_address_block(credential, address) or _build_lockout_error("the key", lockout)
             of_guesses = bool(lockout.subject.place)
-            if proved != of_guesses and self._build_rate_limiter.take(lockout.subject.name, self._clock.monotonic()):
+            if proved != of_guesses and self._rate_limiter.take(lockout.subject.name, self._clock.monotonic()):
                 hint = "an operator can lift the limit with `dwctl security unlock`"
                 raise Busy(SLOWED, "the key is throttled", hint=hint, retry_after_seconds=1)
 

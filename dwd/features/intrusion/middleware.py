@@ -33,13 +33,13 @@ _STOPPED = counter(
 )
 _STOPS = frozenset({LOCKED_OUT, SLOWED})
 _READ, _WRITE, _DELETE, _LIST = Effect.READ, Effect.WRITE, Effect.DELETE, Effect.LIST
-"""A global is looked up faster than a member of an enum."""
+"""Aliases for members of `Effect`. Python looks up a global faster than an enum member."""
 
 
 class IntrusionMiddleware:
-    """Counts requests once `watching` is set. The cluster's self-tests go to `on_canary` instead.
+    """Counts requests while `watching` is set. The cluster's self-test requests are passed to `on_canary` instead.
 
-    The `secret` decides which objects are followed for signs of ransomware.
+    `secret` keys the hash that selects which objects are tracked for signs of ransomware.
     """
 
     def __init__(self, lockouts: LockoutFilter, directory: Directory, secret: bytes) -> None:
@@ -110,10 +110,9 @@ class IntrusionMiddleware:
             use.listed = True
 
     def _count_failure(self, request: Request) -> None:
-        """Counts a failed sign-in.
+        """Counts a failed sign-in if the API's error code shows that it was a guess.
 
-        The API's error code decides whether it was a guess, because a key that this node has not yet learned of is not
-        a guess.
+        The error code decides, because a valid key that has not yet reached this node must not count as a guess.
         """
         if request.code in GUESSES and (address := cidrs_of(request.address)[0]):
             exists = request.code != UNKNOWN_KEY and self._directory.credential(request.credential) is not None

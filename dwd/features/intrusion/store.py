@@ -30,7 +30,10 @@ LOCKOUTS = "security.lockout/"
 ALLOWED = ("security.allowed", "security.allowed-sql")
 FAMILIAR = "security.familiar/"
 ADMINS_MAX = 100
-"""The most admin credentials read. Missing one is safe: it can only make another admin seem to be the last."""
+"""The most administrator credentials that are read.
+
+Omitting some is safe. At worst, an administrator is wrongly treated as the last one and is not locked out.
+"""
 SWEPT_AT_ONCE = 8
 """Each write of known networks also checks this many accounts for expired records."""
 

@@ -1,4 +1,5 @@
-"""Reports each node's activity to the control leader, which alone keeps the sliding windows and decides.
+"""Reports each node's request counts to the control group leader. Only the leader keeps the sliding windows, detects
+attacks and decides on lockouts.
 
 Invariants: a node that has served nothing sends nothing, and a round that changes nothing writes nothing. A report is
 analyzed at most once.
@@ -95,6 +96,7 @@ class IntrusionWorker:
 
     @property
     def quiet_seconds(self) -> float:
+        """How long the worker may sleep: 0 if there is activity to report, otherwise until the next lockout expires."""
         return 0.0 if self._unsent is not None or self.intrusion.activity else self._filter.seconds_to_expiry()
 
     async def work(self) -> Progress:
@@ -129,7 +131,10 @@ class IntrusionWorker:
 
     @contextmanager
     def lockout_trial(self, canary: str) -> Iterator[None]:
-        """Within the block, failed self-test sign-ins lock this credential out at once, in this node's memory only."""
+        """Simulates lockouts of the self-test's credential `canary` during the `with` block.
+
+        Its failed sign-ins are analyzed at once, and the resulting lockout exists only in this node's memory.
+        """
         self._trials[canary] = LockoutTrial(canary)
         try:
             yield

@@ -1,4 +1,4 @@
-"""The table of detectors: what each counts, over how long, and what may be done about it."""
+"""Defines the attack detectors: what each one counts, its time window, and the actions that it may take."""
 
 from __future__ import annotations
 
@@ -8,9 +8,15 @@ from dwd.base.frozen import frozen
 from dwd.base.units import HOUR_SECONDS, MINUTE_SECONDS
 
 WIDER = 3
-"""The ratio of a network's limit to an address's limit, and of the whole cluster's limit to one key's limit."""
+"""The factor by which a detector's limit grows for a wider scope.
+
+It applies to a network compared with one address, and to the whole cluster compared with one key.
+"""
 FAMILIAR_TIMES = 10
-"""The limit is this many times higher in a known network, where failures are mostly client bugs."""
+"""The factor by which the limit on failed sign-ins grows in a network that the account has used before.
+
+Failures from such a network are mostly client bugs.
+"""
 
 
 class Detector(StrEnum):
@@ -24,15 +30,21 @@ class Detector(StrEnum):
     RANSOMWARE = "ransomware"
     LISTING_SWEEP = "listing_sweep"
     SQL_INJECTION = "sql_injection"
-    """This is not in TABLE. The node that runs a query applies sql.watch.answer (`dwd.features.sql.service`)."""
+    """The detector for SQL injection, which has no row in TABLE.
+
+    The node that runs a query takes the action from the setting sql.watch.answer. See `dwd.features.sql.service`.
+    """
 
 
 class Action(StrEnum):
-    """The action on a detection. From NOTE to LOCK, each includes the records and alerts of those before it."""
+    """What to do when an attack is detected.
+
+    The actions escalate from NOTE to LOCK. Each also produces the records and alerts of the milder actions.
+    """
 
     OFF = "off"
     NOTE = "note"
-    """It is only written to the audit log."""
+    """Only writes the detection to the audit log."""
     ALERT = "alert"
     SLOW = "slow"
     LOCK = "lock"

@@ -17,7 +17,7 @@ NETWORKS_MAX = 32
 NEW_MS = DAY_SECONDS * 1000
 """A network counts as new for this long after its first use."""
 RENEW_MS = 7 * DAY_SECONDS * 1000
-"""The last use is stored only this often, so steady traffic causes few writes."""
+"""The interval at which a network's time of last use is updated. It is long, so steady traffic causes few writes."""
 FORGET_MS = 90 * DAY_SECONDS * 1000
 
 
@@ -39,12 +39,15 @@ class KnownNetworks:
         return any(entry.network == network for entry in self.recent(now_ms))
 
     def is_new(self, network: str, now_ms: int, *, learning_seconds: int) -> bool:
-        """Returns whether the network was first used within a day, and after the account's learning period."""
+        """Returns whether the account first used the network within the last day.
+
+        A network that was first used during the account's learning period is never new.
+        """
         after_ms = max(self.since_ms + learning_seconds * 1000, now_ms - NEW_MS)
         return any(entry.network == network and entry.first_ms > after_ms for entry in self.networks)
 
     def with_use(self, network: str, now_ms: int) -> KnownNetworks:
-        """Returns the record after a use, or the same object if nothing needs to be stored."""
+        """Returns a copy that records a request from `network`, or `self` if nothing needs to be stored."""
         recent = self.recent(now_ms)
         known = next((entry for entry in recent if entry.network == network), None)
         if known is None and len(recent) < NETWORKS_MAX:

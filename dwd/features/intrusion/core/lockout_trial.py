@@ -14,7 +14,10 @@ from dwd.features.intrusion.core.settings import Policy
 
 
 class LockoutTrial:
-    """Acts as its own `Directory`, in which the self-test's key is an ordinary key that has never signed in."""
+    """Runs the sign-in detectors on the self-test's key, in memory.
+
+    It also implements `Directory`, and presents that key as an ordinary key that has never signed in.
+    """
 
     def __init__(self, canary: str) -> None:
         self._canary, self._guessing = canary, SignInDetectors()

@@ -1,8 +1,8 @@
 """Defines the lockouts and allow-list entries that the control group stores.
 
     credential  place       what it does
-    key         address     the key is refused there, unless its account is familiar with that network
-    key         UNFAMILIAR  the key is refused wherever its account is not familiar
+    key         address     the key is refused there, unless its account has used that network before
+    key         UNFAMILIAR  the key is refused in every network that its account has not used before
     key         none        the key is refused everywhere; only its own signed requests can bring this about
     none        address     the address is blocked: each key gets one try there, and all failures get the same answer
 
@@ -23,7 +23,7 @@ OIDC_SUBJECT = "oidc/"
 UNFAMILIAR = "unfamiliar"
 GUESSERS_MAX = 400
 MISUSERS_MAX = 100
-"""Lockouts for misuse of a valid key have their own limit, so that failed sign-ins cannot exhaust it."""
+"""The most lockouts for misuse of a valid key. The limit is separate, so that failed sign-ins cannot exhaust it."""
 ALLOWANCES_MAX = 100
 REPEAT_MS = DAY_SECONDS * 1000
 """How long a lockout is remembered after it ends, so that a repeat can be recognized."""
@@ -68,7 +68,10 @@ class Lockout:
 
 @frozen
 class Allowance:
-    """An allow-list entry. Without `detectors` it covers all of them, and with `until_ms` 0 it never expires."""
+    """An allow-list entry, which exempts `target` from attack detection.
+
+    An empty `detectors` means all detectors. If `until_ms` is 0, the entry never expires.
+    """
 
     target: str
     detectors: tuple[Detector, ...] = ()

@@ -1,4 +1,4 @@
-"""The settings of the monitor, and all their values as one policy."""
+"""Defines the settings of intrusion detection, and `Policy`, a snapshot of their values."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""Sliding windows over many subjects, in bounded memory.
+"""Counts events in sliding time windows, separately for many subjects such as keys or addresses. Memory is bounded, and
+is measured in cells. A cell is one stored count or timestamp.
 
 Invariant: a window holds at most CELLS_MAX cells. Beyond that it evicts the least recently seen subjects.
 """
@@ -57,7 +58,7 @@ class Counts(_Window[int]):
         return sum(_drop_expired(self._subjects.get(subject, {}), self._slot(now_ms)).values())
 
     def totals(self, now_ms: int) -> Iterator[tuple[str, int]]:
-        """Yields the subjects that have a count now."""
+        """Yields each subject that has events in the current window, with their total."""
         for subject in self._subjects:
             if total := self.total(subject, now_ms):
                 yield subject, total

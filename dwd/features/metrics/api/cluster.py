@@ -45,7 +45,7 @@ REQUESTS_CACHED, REQUEST_BYTES_MAX = 16, 32 * KIB
 MERGED_VALUES_MAX = 100
 """A merged result is cached only if the nodes sent at most this many values for it."""
 MERGE_SECONDS = 0.1
-"""Nodes must answer this long before the deadline."""
+"""The time reserved for merging results. Nodes must answer this long before the query's deadline."""
 
 Calls = Callable[[NodeId, pb.TellMetricsRequest, float], Awaitable[pb.TellMetricsReply]]
 """Queries another node, with a timeout in seconds. Raises DwError."""

@@ -57,7 +57,10 @@ async def query_metrics(history: ClusterHistory, clock: Clock, request: pb.Query
 
 
 def _checked(message: pb.MetricQuery) -> Query:
-    """Fills in the defaults, and refuses what the metric cannot answer. Raises InvalidArgument and NotFound."""
+    """Parses a query, fills in its defaults, and checks that the metric supports it.
+
+    Raises InvalidArgument and NotFound.
+    """
     instrument = catalogue.find_metric(query_of(message).metric)
     query = replace(query_of(message, catalogue.supported_reads(instrument)[0]), metric=instrument.name)
     catalogue.require_answerable(query, instrument)

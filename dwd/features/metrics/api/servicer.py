@@ -16,7 +16,11 @@ Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class MetricsServicer(metrics_pb2_grpc.MetricsServicer):
-    """Rule evaluation calls `TellMetrics` on every node. The other methods load their code at first use."""
+    """Serves metric queries.
+
+    `TellMetrics` is always loaded, because evaluating alert rules calls it on every node. The other methods load their
+    code at first use.
+    """
 
     def __init__(self, history: ClusterHistory, clock: Clock) -> None:
         self._history = history
