@@ -96,7 +96,10 @@ class IntrusionWorker:
 
     @property
     def quiet_seconds(self) -> float:
-        """How long the worker may sleep: 0 if there is activity to report, otherwise until the next lockout expires."""
+        """How long the worker may sleep while the cluster is idle.
+
+        This is 0 if there is activity to report, and otherwise the time until the next lockout expires.
+        """
         return 0.0 if self._unsent is not None or self.intrusion.activity else self._filter.seconds_to_expiry()
 
     async def work(self) -> Progress:

@@ -5,7 +5,7 @@ samples are deleted. Samples that a process left behind become chunks at the nex
 
 Invariants:
 * the file and its write-ahead log together stay below `bytes_max`;
-* each counter increase is in exactly one resolution's chunks that are not yet downsampled (`folded`), until it expires;
+* among the chunks not yet downsampled (`folded`), each counter increase appears exactly once, until it expires;
 * age is counted in recorded stretches, so a clock jump deletes nothing.
 
 Hazard: the history is not authoritative. A damaged chunk is a gap, and a damaged file is recreated.
@@ -35,7 +35,7 @@ from dwd.runtime.os_files import OsFiles
 
 BYTES_MAX = 64 * MIB
 PAGE_BYTES = 1_024
-"""Most chunks are small, and larger pages would be half empty."""
+"""The SQLite page size. Most chunks are small, so larger pages would be half empty."""
 FILE_SHARE, FULL_SHARE, LOG_SHARE = 0.9, 0.82, 0.015
 """Shares of `bytes_max`: the file's size limit, the eviction threshold, and the WAL checkpoint threshold."""
 FOLD_SHARE = 0.001
@@ -91,7 +91,7 @@ class Archive:
         self._recovered = False
 
     def read_timeline(self) -> tuple[float, float]:
-        """Returns the time of the last sample, and how far that was ahead of the clock."""
+        """Returns the time of the last sample, and how many seconds that time was ahead of the wall clock."""
         with self._connect() as db:
             last, ahead = db.execute("SELECT last, ahead FROM timeline").fetchone() or (0.0, 0.0)
         return last, ahead
@@ -217,7 +217,11 @@ class Archive:
                 sources, new_rows = [], []
 
     def _make_room(self, db: apsw.Connection, needed_bytes: int) -> None:
-        """Evicts the oldest chunks of the largest metric, in the resolution that most exceeds its share."""
+        """Evicts chunks to make room for `needed_bytes`.
+
+        It picks the resolution that most exceeds its share of the file, and deletes the oldest chunks of the largest
+        metric there.
+        """
         for _ in range(EVICTIONS_A_ROUND):
             self.used_bytes = (db.pragma("page_count") - db.pragma("freelist_count")) * PAGE_BYTES
             if self.used_bytes + needed_bytes <= self._bytes_max * FULL_SHARE:

@@ -1,7 +1,7 @@
-"""Says which metrics there are, and how each can be read.
+"""Lists all metrics, and the read functions that each one supports.
 
 A process declares only the metrics of the modules that it has loaded, but other nodes and earlier runs record more.
-So `make docs` writes all declarations to catalogue.jsonl, and they are known without their modules.
+`make docs` therefore writes all declarations to catalogue.jsonl, which this module reads.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from dwd.runtime.pinned_package import read_data
 
 PREFIX = "dwd."
 ADDED_LABELS = ("gateway_worker", "device_process", "overflow")
-"""Series may have these labels without their being declared."""
+"""The labels that any series may have, even if its metric does not declare them."""
 
 
 def _parse(line: str) -> metrics.Instrument:
@@ -81,6 +81,6 @@ def require_answerable(query: Query, instrument: metrics.Instrument) -> None:
 
 
 def unit_of(instrument: metrics.Instrument, read: Read) -> str:
-    """Returns the unit of what is read, such as "By/s"."""
+    """Returns the unit of the values that the read function produces for this metric, such as "By/s"."""
     counted = isinstance(instrument, metrics.Histogram) and read in {Read.RATE, Read.INCREASE}
     return ("1" if counted else instrument.unit) + ("/s" if read is Read.RATE else "")

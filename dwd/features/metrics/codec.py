@@ -3,7 +3,7 @@
 chunk   u8 format | zstd, with checksum, of:  u32 n | n bytes of JSON | the columns
 JSON    [start, step, slots, [[[[label, value], ...], [part, ...]], ...]]
 columns little-endian doubles, `slots` for each part in the order of the JSON, shuffled: first the first byte of
-every double, then the second, and so on. Bytes of equal rank are alike, and compress well side by side.
+every double, then the second, and so on. Bytes at the same position are similar, so this compresses well.
 
 sample  u8 format | zstd, with checksum, of JSON:  {metric: [[[[label, value], ...], {part: number}], ...]}
 """

@@ -30,7 +30,7 @@ _BUCKET = ".."
 Column: TypeAlias = "array[float]"
 Parts = dict[str, Column]
 Sample = dict[Labels, dict[str, float]]
-"""The parts of all series of one metric in one slot."""
+"""One metric's values in one time slot. It maps each series's labels to its parts, such as `count` and `sum`."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -89,7 +89,7 @@ def without_gaps(values: Sequence[float]) -> Sequence[float]:
 
 
 def last_value(parts: Parts, slot: int) -> float:
-    """Returns a gauge's value in a slot, or a gap if the series was gone at the end of it."""
+    """Returns a gauge's value in a time slot, or GAP if the series no longer existed at the end of that slot."""
     if slot >= len(parts[MEAN]) or (ENDED in parts and without_gaps(parts[ENDED][slot : slot + 1])):
         return GAP
     return parts[MEAN][slot]
@@ -97,7 +97,10 @@ def last_value(parts: Parts, slot: int) -> float:
 
 @lru_cache(maxsize=64)
 def bucket_parts(bounds: tuple[float, ...]) -> tuple[str, ...]:
-    """Names each bucket by both its bounds, so that histograms with other bounds can still be merged."""
+    """Returns the column name of each histogram bucket.
+
+    A name contains the lower and the upper bound, so that histograms with different bounds can still be merged.
+    """
     return tuple(f"{float(low)!r}{_BUCKET}{float(high)!r}" for low, high in pairwise((0, *bounds, math.inf)))
 
 

@@ -1,6 +1,6 @@
 """Answers a query: each node reduces its own chunks to a partial answer, and the querying node merges them.
 
-A partial answer holds what can be merged without error: sums and counts for means, buckets for quantiles.
+A partial answer holds values that can be merged exactly: sums and counts for means, buckets for quantiles.
 
 Source: quantiles are interpolated inside their bucket as Prometheus's `histogram_quantile` does it.
 """
@@ -39,7 +39,10 @@ VALUES_A_PIECE = 2_000
 """The number of values processed before yielding to the event loop."""
 
 Partial = dict[Labels, Parts]
-"""For each group, columns with one number for each point of the span."""
+"""One node's result for a query, before it is merged with the results of the other nodes.
+
+It maps the labels of each group of series to columns, which hold one number for each point in time.
+"""
 Fold = Callable[[float, float], float]
 _Range = tuple[int, int, int, float, float]
 """Describes which slots of a chunk overlap the window of one result point.
@@ -74,7 +77,10 @@ class Evaluation:
     _effort: int = 0
 
     def add_chunk(self, chunk: Chunk, until: float = math.inf) -> Work[None]:
-        """Reads the chunk up to a time. Raises InvalidArgument when the answer grows too large."""
+        """Adds the chunk's values up to the time `until` to the result.
+
+        Raises InvalidArgument if the result grows too large.
+        """
         ranges = list(self._find_ranges(chunk, min(until, chunk.end)))
         if not ranges:
             return
@@ -89,7 +95,7 @@ class Evaluation:
                 yield
 
     def build_partial(self) -> Work[Partial]:
-        """Combines the series that were read into their groups."""
+        """Aggregates the series read so far by the query's `by` labels, and returns this node's partial answer."""
         groups, names = Partial(), sorted(set(self.query.by))
         for labels, parts in self._read.items():
             named = {**dict(labels), NODE: self.node}
@@ -120,13 +126,13 @@ class Evaluation:
     def _is_sum_across_nodes(self) -> bool:
         """Returns whether the query sums gauge values across nodes.
 
-        Such a sum reads all series at one moment. Their last values would double count anything that moved between
-        nodes.
+        Such a sum must read all series at the same moment. Adding up each series's last value would count twice
+        anything that moved between nodes.
         """
         return self.query.read is Read.VALUE and self.query.combine is Combine.SUM and NODE not in self.query.by
 
     def _find_ends(self, chunk: Chunk, until: float, ranges: list[_Range]) -> Iterator[tuple[int, int]]:
-        """Yields the points whose windows end in this chunk, each with its last slot."""
+        """Yields the index of each result point whose window ends in this chunk, with the slot in which it ends."""
         for point, *_ in ranges:
             begin, end = self.windows[point]
             moment = min(end, self.newest) if begin < self.newest else end

@@ -35,7 +35,10 @@ UNDONE_SECONDS_MAX = 5.0
 """A backward clock jump cancels a forward jump if their sizes differ by at most this."""
 STEP = FINEST.step
 DISK_SECONDS = 5.0
-"""How long a sample waits for the disk. It is less than a step, so that the next sample is on time."""
+"""The longest wait for a sample to be written to disk.
+
+It is shorter than the sampling interval, so that the next sample is on time.
+"""
 HUNG_SECONDS = 25.0
 READS_MAX = 32
 SERIES_A_TURN = 64
@@ -44,22 +47,22 @@ WINDOWS_MAX = 50_000
 RANGES_AT_ONCE = 4
 """The most range queries evaluated at once, which bounds their memory. Alerts query only a single point."""
 SKEW_SECONDS_MIN = 5.0
-"""A smaller offset from the caller's clock is ignored, because it may be the call's latency."""
+"""The smallest offset from the caller's clock that is corrected. A smaller one may just be network latency."""
 SLOTS_A_WINDOW = 60
-"""A single window is read from a resolution that has at least this many slots in it."""
+"""The fewest time slots that the window of a single-point query should span. This selects the resolution."""
 
 T = TypeVar("T")
 _log = structlog.get_logger("dwd.observability")
 
 
 class Thread(Protocol):
-    """Runs blocking work, one piece after the other."""
+    """Runs blocking functions on a background thread, one at a time."""
 
     def __call__(self, work: Callable[[], T], /) -> asyncio.Future[T]: ...
 
 
 class Turns(Protocol):
-    """Runs work on the event loop, a piece at a time."""
+    """Runs a long computation on the event loop in small steps, so that other tasks can run in between."""
 
     def __call__(self, work: Work[T], /) -> Awaitable[T]: ...
 
@@ -84,7 +87,10 @@ async def acquire_range_permit(slots: asyncio.Semaphore, span: Span, seconds: fl
 
 
 class LocalHistory:
-    """Records this node's metrics. Call `begin` once, `sample` after each `seconds_to_sample`, and finally `end`."""
+    """Records and queries the history of this node's metrics.
+
+    Call `begin` once. Then repeatedly wait for `seconds_to_sample` and call `sample`. Call `end` at shutdown.
+    """
 
     def __init__(
         self,
@@ -127,7 +133,7 @@ class LocalHistory:
         await self._write(self._archive.recover)
 
     async def sample(self, *, is_quiet: bool = False) -> None:
-        """Records the slot that has just ended."""
+        """Samples all metrics, and records them for the time slot that has just ended."""
         await self._record(last=False, is_quiet=is_quiet)
 
     async def end(self) -> None:
@@ -315,7 +321,7 @@ class Timeline:
         self._returned = False
 
     def resume(self, last: float, ahead: float) -> None:
-        """Goes on from where an earlier process stopped."""
+        """Continues the timeline of an earlier process, given its last sample time and its lead over the clock."""
         wall = self._clock.unix_ms() / 1000
         self.ahead = max(ahead, last - wall)
         self._monotonic, self._now = self._clock.monotonic(), wall + self.ahead

@@ -183,7 +183,10 @@ class Recent:
             self._last[metric] = sample, 0
 
     def stretches(self) -> list[Stretch]:
-        """Returns the stretches, oldest first. Only the last is open, and it is incomplete until `flush`."""
+        """Returns the ten-minute ranges that are in memory, oldest first.
+
+        Only the last range still receives samples, and its chunks are incomplete until `flush` is called.
+        """
         return list(self._stretches)
 
     def chunks(self, metric: str, since: float) -> list[Chunk]:

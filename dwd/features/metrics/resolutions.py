@@ -60,7 +60,7 @@ for _finer, _coarser in pairwise(RESOLUTIONS):
 
 
 def resolution_for(step_seconds: float) -> Resolution:
-    """Returns the coarsest resolution that is fine enough."""
+    """Returns the coarsest resolution whose slots are at most `step_seconds` long, or else the finest resolution."""
     return next((resolution for resolution in reversed(RESOLUTIONS) if resolution.step <= step_seconds), FINEST)
 
 
