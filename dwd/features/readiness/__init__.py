@@ -1,1 +1,4 @@
-"""Supplies the features' configuration to the failover readiness check, and shows its findings in `dwctl doctor`."""
+"""Collects each feature's configuration for the failover readiness check.
+
+The findings of that check are also shown in `dwctl doctor`.
+"""

@@ -1,4 +1,7 @@
-"""Collects this region's configuration for comparison. It covers each non-replicated kind that has a handler."""
+"""Collects this region's configuration, so that it can be compared with that of other regions.
+
+It covers each kind of configuration that is not replicated between regions and has a handler to read it.
+"""
 
 from __future__ import annotations
 
@@ -25,10 +28,10 @@ from dwd.regions.failover.core.inventory import BACKED_UP, DEFAULTS, NOTIFICATIO
 from dwd.runtime import lazy
 
 _COMPARED_SEPARATELY = frozenset({SETTINGS, "bucket_settings", NOTIFICATIONS, "backup_repositories", "backup_policies"})
-"""The kinds whose entries are not compared one by one.
+"""The kinds of configuration whose entries are not compared one by one.
 
-Each region has its own backup repositories, and reading a repository's entry contacts it. For backups, only the buckets
-and prefixes covered are therefore compared.
+For backups, only the buckets and prefixes that they cover are compared. Each region has its own repositories, and
+reading a repository's entry would contact that repository.
 """
 
 
@@ -57,9 +60,9 @@ async def collect_inventory(context: FeatureContext) -> Inventory:
 
 
 def _is_configuration(kind: Kind) -> bool:
-    """Returns whether regions should agree on this kind.
+    """Returns whether this kind of stored data is configuration that should match between regions.
 
-    That applies to operators and to kinds that are backed up. The others are history or hardware.
+    This is true for operators and for kinds that are backed up. The other kinds describe history or hardware.
     """
     is_saved = any(isinstance(rule, Saved) for rule in (*kind.tables.values(), *kind.records.values()))
     return bool(kind.title) and (is_saved or kind.name == "operators")

@@ -1,4 +1,7 @@
-"""Lets the readiness monitor take this region's inventory. The code for that is loaded on first use."""
+"""Gives the readiness monitor a function that collects this region's configuration.
+
+The collecting code is loaded on first use.
+"""
 
 from __future__ import annotations
 

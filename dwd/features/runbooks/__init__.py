@@ -1,4 +1,4 @@
 """Checks, dry-runs and executes runbooks, which are operating procedures written in YAML.
 
-A run enters as the job `runbook.run` in `run_job`, and a dry run in `dry_run`.
+`run_job` implements the job `runbook.run`, which executes a runbook. `dry_run` simulates one.
 """

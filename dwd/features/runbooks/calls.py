@@ -24,7 +24,8 @@ Webhooks = Callable[[str], Webhook | None]
 async def call(
     admin: AdminPort, actor: Actor, task: Task, secrets: Mapping[str, str], fence: Fence | None = None
 ) -> tuple[Any, dict[str, str]]:
-    """Calls the step's method. Returns the response with its secrets replaced by handles, and those secrets.
+    """Calls the step's admin method, and returns the response and the secrets found in it. In the response, each secret
+    is replaced by a placeholder, called a handle.
 
     Raises the method's errors, and DeadlineExceeded.
     """

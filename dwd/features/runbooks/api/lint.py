@@ -39,7 +39,7 @@ READING = frozenset(
         "Validation/TestField",
     }
 )
-"""Methods that change nothing, beside those that the REST API offers with GET."""
+"""The read-only methods that cannot be recognized by a GET route in the REST API."""
 
 
 @cache

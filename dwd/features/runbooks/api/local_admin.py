@@ -78,6 +78,7 @@ class LocalAdmin:
 
     @asynccontextmanager
     async def starting(self, actor: Actor, kind: str, arguments: Mapping[str, str]) -> AsyncIterator[None]:
+        """Authorizes and audits the start of a job, which the caller performs inside the `with` block."""
         call = self._build_call(actor, "Jobs/StartJob", {"kind": kind, "arguments": arguments})
         calls.populate_request(call.request, call.message())
         with self._invoker.middleware.record_denials(call.request):

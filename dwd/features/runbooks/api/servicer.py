@@ -41,7 +41,10 @@ READERS_MAX = 2
 """The most runbooks that are linted or dry-run at once, because each takes a thread."""
 DETAILS_BYTES_MAX = 2 * 1024 * 1024
 OWN_FILE = " (own file)"
-"""The suffix that warns approvers that a runbook differs from the built-in or stored one of the same name."""
+"""A suffix for the displayed name of a runbook.
+
+It warns approvers that the runbook differs from the built-in or stored runbook of the same name.
+"""
 _log = structlog.get_logger("dwd.admin")
 
 

@@ -12,7 +12,10 @@ from dwd.meta.core.control.rows import Role
 
 @frozen
 class Method:
-    """A unary method of the admin API: the fields of its request and of its answer, and whether it only reads."""
+    """Describes a unary method of the admin API.
+
+    `fields` and `answers` name the fields of its request and its response. `reads` is true if the method is read-only.
+    """
 
     fields: frozenset[str]
     answers: frozenset[str]
@@ -56,9 +59,15 @@ class AdminPort(Protocol):
         ...
 
     def starting(self, actor: Actor, kind: str, arguments: Mapping[str, str]) -> AbstractAsyncContextManager[None]:
-        """Returns a context that authorizes and audits a job's start like a StartJob call, and raises if denied."""
+        """Returns a context manager inside which the caller starts a job.
+
+        It authorizes and audits the start like a StartJob call, and raises if the start is denied.
+        """
         ...
 
     async def call(self, actor: Actor, method: str, request: Mapping[str, Any]) -> dict[str, Any]:
-        """Returns the answer as JSON. Raises what `require`, `Method.validate` and the method raise."""
+        """Calls an admin method as `actor`, and returns the response as JSON.
+
+        Raises the errors of `require`, `Method.validate` and the method itself.
+        """
         ...

@@ -26,7 +26,10 @@ from dwd.features.runbooks.core.yield_hook import YIELD_HOOK
 
 CHARACTERS_MAX = 1_000
 BACKSLASHES_MAX = 12
-"""Limits backslashes, because each doubles the time that the library's regex takes on an unterminated string."""
+"""The most backslashes in an expression.
+
+Each backslash doubles the time that the CEL library's regex takes on an unterminated string.
+"""
 DEPTH_MAX = 130
 FUEL = 200_000
 ERROR_FUEL = 200

@@ -1,7 +1,8 @@
 """Parses YAML into values with line numbers.
 
-It uses parser events, so tags cannot create objects and nothing is built before its size is known. Only `true`, `false`
-and plain integers are not strings, because `no` may be a region's name.
+It works from the parser's events, so YAML tags cannot create objects and nothing is built before its size is known.
+Every scalar is a string, except `true`, `false` and plain integers. YAML would normally read `no` as false, but that
+may be a region's name.
 """
 
 from __future__ import annotations
@@ -24,7 +25,10 @@ _CONTROL_CHARACTER_ERROR = "control characters are not allowed"
 
 @frozen
 class Node:
-    """A scalar, a list of nodes, or a dict of them. In a dict, `line` is that of the key."""
+    """A YAML value with its line number. The value is a scalar, a list of nodes or a dict of nodes.
+
+    For a node inside a dict, `line` is the line of its key.
+    """
 
     value: Any
     line: int

@@ -87,9 +87,10 @@ class Task:
         return {name: as_text(value) for name, value in self.input.items() if value is not None and value != ""}
 
     def apply_result(self, entry: Entry, result: Any) -> Entry:
-        """Returns the step's record after applying `expect`, `keep` and `say` to its result.
+        """Returns the step's record, updated with the result of its call or job.
 
-        A completed action stays done even if `say` or `keep` fails. Otherwise it would be retried, and never undone.
+        This evaluates the step's `expect` condition, its `keep` expression for the output, and its `say` message. A
+        completed action stays done even if `say` or `keep` fails. Otherwise it would be retried, and never undone.
         """
         step, variables = self.step, {**self.variables, "result": result}
         entry = replace(entry, state=State.DONE, error="")
@@ -127,7 +128,7 @@ def mark_in_doubt(entry: Entry, why: str) -> Entry:
 
 
 class Interpreter:
-    """Interprets one run. It remembers the values of expressions, which never change."""
+    """Decides which steps of one run execute next. It caches the values of expressions, because they never change."""
 
     def __init__(self, runbook: Runbook, parameters: Mapping[str, Any], *, run: str, by: str) -> None:
         self._runbook = runbook
@@ -153,9 +154,10 @@ class Interpreter:
 
 
 class _Walk:
-    """One pass over the steps. Methods return None while unfinished, "" on success, and otherwise the failure.
+    """One pass over a runbook's steps, which collects those that can run now.
 
-    `room` is how many items a loop at that place may have.
+    The visit methods return None if a step is unfinished, "" if it succeeded, and otherwise its failure message. `room`
+    is the most items that a loop in the visited step may have.
     """
 
     def __init__(self, entries: Mapping[str, Entry], prepared: dict[str, Task], mode: Mode) -> None:
