@@ -1,6 +1,7 @@
-"""Dry-runs a runbook: it runs checks, plans jobs and tests rights, but changes and records nothing.
+"""Simulates a runbook. It runs checks, plans jobs and tests rights, but changes and records nothing.
 
-A failure after a step that would have made a change is only *unsure*, because that change might have fixed it.
+If an earlier step would have changed something, a failing step is marked as UNSURE instead of FAILED. The change might
+have prevented the failure.
 """
 
 from __future__ import annotations
@@ -32,7 +33,10 @@ class DryRun:
         self._changed = False
 
     async def run(self, runbook: Runbook, parameters: Mapping[str, Any]) -> tuple[list[Entry], str]:
-        """Returns the steps, and why the run would fail, if it would. Raises DeadlineExceeded."""
+        """Simulates the runbook. Raises DeadlineExceeded.
+
+        Returns the record of each step, and the reason why a real run would fail, or "".
+        """
         interpreter = Interpreter(runbook, parameters, run="(dry run)", by=self._actor.name)
         entries: dict[str, Entry] = {}
         try:

@@ -38,7 +38,10 @@ from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.notifications.webhook import HttpPoster
 
 VERSION = 19
-"""Below this active version, the previous runner's calls may carry no fencing token."""
+"""The active version from which a runner's calls carry a fencing token.
+
+Below this version, calls from the previous runner may have none.
+"""
 FENCE_SECONDS = 10.0
 """The longest wait for the shards to accept the new lease.
 
@@ -61,7 +64,10 @@ _OUTSIDE_METADATA = (
     "Siem/TestSink",
     "Sql/",
 )
-"""Methods that may act on a node's memory, Raft itself, other regions or other servers, which check no lease."""
+"""The methods whose effects the job's lease cannot fence.
+
+They may act on a node's memory, Raft itself, other regions or other servers. None of these checks the lease.
+"""
 _VOTED_ON = ("Admin/DeleteObject", "Browsing/", "BucketRegions/", "Bulk/", "Conflicts/")
 """Methods that other regions also execute if the bucket is strongly consistent."""
 V = TypeVar("V")
@@ -333,7 +339,10 @@ class StepExecutor:
         return entry
 
     async def _retry(self, act: Callable[[], Awaitable[V]]) -> V:
-        """Retries until the control group answers or the lease is lost: an election must not leave a step in doubt."""
+        """Retries a call until the control group answers or the job's lease is lost.
+
+        A leader election must not leave the outcome of a step unknown.
+        """
         while True:
             try:
                 answer = await act()
@@ -356,14 +365,17 @@ class StepExecutor:
 
 
 def _mark_cancelled(entry: Entry) -> Entry:
-    """Returns the last record of a cancelled step. A step that completed anyway stays done, so that it is undone."""
+    """Returns the final record of a step whose run was canceled.
+
+    A step that completed anyway keeps the state DONE, so that its undo steps will run.
+    """
     if entry.state in OPEN - {State.RETRYING} and (entry.action is Action.DO or entry.claimed):
         return replace(entry, state=State.ABANDONED, error="it is unknown whether the step took effect")
     return entry if entry.state is State.DONE else replace(entry, state=State.CANCELLED)
 
 
 def _has_failed(entry: Entry) -> bool:
-    """Returns whether a step is repeated because it failed, and not because it was in doubt."""
+    """Returns whether a step is being retried because it failed, rather than because its outcome was unknown."""
     if entry.action is Action.RUN:  # the report of a script is a reply without a text
         return not entry.claimed or any(not reply.text for reply in entry.replies)
     return not (entry.replies and entry.verb)

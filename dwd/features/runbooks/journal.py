@@ -1,6 +1,6 @@
 """Stores runs and their steps in the control group. A run's secrets are encrypted, and wiped when it ends.
 
-An *order* is a stored run request. It passes data that must not appear in job arguments to the first runner.
+An *order* is a stored run request. It gives the job's first runner the data that must not appear in job arguments.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Stored runbooks in a configuration file."""
+"""Reads and applies the stored runbooks that a cluster configuration file declares."""
 
 from __future__ import annotations
 

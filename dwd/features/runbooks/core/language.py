@@ -1,4 +1,4 @@
-"""Reads a runbook, and finds everything that is wrong with it before it runs. docs/runbooks.md has the language.
+"""Parses a runbook, and reports all of its errors before it runs. docs/runbooks.md describes the language.
 
 Invariant: an expression names only steps that have ended before its own begins. So steps form no cycle, and an
 expression has the same value on every node and at any time.
@@ -33,7 +33,7 @@ RESERVED = ("runbook", "order")
 """The arguments of the job `runbook.run` itself, which a runbook cannot use as parameter names."""
 _WORD = re.compile(r"[a-z][a-z0-9_]{0,31}")
 _FORMER_DURATION = re.compile(r"[1-9][0-9]{0,4}(ms|s|m|h|d)")
-"""The only spelling that dwd 1.1 reads."""
+"""Matches the only duration syntax that dwd 1.1 can parse."""
 _SHAPES = {str: "a string", int: "an integer", bool: "true or false", list: "a list", dict: "a mapping"}
 _COMMON = ("id", "title", "if", "for_each", "on_failure", "optional")
 _FIELDS: Mapping[Action, tuple[str, ...]] = {
@@ -333,7 +333,7 @@ class _Reader:
         return {key: child for key, child in node.value.items() if key in known}
 
     def _get(self, fields: Fields, key: str, default: Any) -> Any:
-        """Returns a field, which must have the type of its default."""
+        """Returns a field's value, or `default` if it is absent. A value of another type is reported as a problem."""
         if key not in fields:
             return default
         if type(fields[key].value) is type(default):

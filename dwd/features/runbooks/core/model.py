@@ -63,6 +63,7 @@ class Step:
 
     @property
     def verb(self) -> str:
+        """The job kind or API method that the step uses, or "" if it uses neither."""
         return self.subject if self.action in {Action.DO, Action.CHECK} else ""
 
     @property
@@ -137,7 +138,7 @@ class Entry:
     replies: tuple[Reply, ...] = ()
     job: JobId | None = None
     joined: bool = False
-    """The job was already running, so this run must not cancel it."""
+    """Whether the step's job was already running when the step began. If so, this run must not cancel the job."""
     claimed: bool = False
     """A dwctl process has claimed the script to run it."""
 

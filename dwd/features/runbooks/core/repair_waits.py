@@ -1,9 +1,11 @@
 """Keeps runbooks from dwd 1.1 working when they use `fully_redundant` to wait for repair.
 
-Since 1.2, that field is also false for single copies, which repair never changes. Runbooks do not state their release,
-so a check's position decides its meaning. It waits for repair if an earlier step moved data and the next action has its
-own safety checks. Any other check may be protecting single copies, and is left unchanged. The setting
-`heal.fully_redundant` can instead give every check the meaning of either release.
+Since 1.2, that status field is also false while data is stored as a single copy, which repair never changes. Runbooks
+do not state their release, so the meaning of a check step is inferred from its position.
+
+A check is taken to wait for repair if an earlier step moved data and the next action has its own safety checks. Any
+other check may be protecting single copies, and is left unchanged. The setting `heal.fully_redundant` can instead give
+every check the meaning of either release.
 """
 
 from __future__ import annotations

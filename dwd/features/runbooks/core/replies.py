@@ -21,7 +21,7 @@ APPROVAL, ANSWER, SCRIPT = "approval", "answer", "script"
 
 
 def pending_input(entry: Entry) -> str:
-    """Returns what the step needs from a person now, if anything."""
+    """Returns the kind of input that the step is waiting for: APPROVAL, ANSWER, SCRIPT, or "" for none."""
     if entry.state not in {State.WAITING, State.DOUBTFUL} or apply_replies(entry) is not None:
         return ""
     if entry.state is State.DOUBTFUL or entry.action is Action.ASK:
@@ -76,9 +76,11 @@ def add_approval(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> En
 
 
 def add_answer(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
-    """Adds an answer. It requires the starter's role, because it affects what runs with the starter's rights.
+    """Adds an operator's answer to a waiting step.
 
-    A claimed script also accepts an answer, because only a person can know that its dwctl process has died.
+    The operator needs at least the role of whoever started the run, because the answer affects what runs with that
+    person's rights. A step whose script is running also accepts an answer, because only a person can know that the
+    script's dwctl process has died.
     """
     if is_script_running(entry):
         entry = mark_in_doubt(entry, "the script did not report a result")

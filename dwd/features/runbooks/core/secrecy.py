@@ -21,7 +21,10 @@ def secret_handle(name: str) -> str:
 
 
 def conceal_secrets(value: Any, name: str, found: dict[str, str]) -> Any:
-    """Returns an answer with handles in place of its secrets, which are added to `found`."""
+    """Returns a copy of an API response in which each secret is replaced by a handle.
+
+    The secrets are added to `found`, keyed by their handles.
+    """
     if isinstance(value, dict):
         return {key: conceal_secrets(item, f"{name}.{key}", found) for key, item in value.items()}
     if isinstance(value, list):

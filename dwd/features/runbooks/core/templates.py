@@ -52,7 +52,7 @@ def references(expression: str) -> frozenset[tuple[str, str]]:
 
 
 def evaluate_expression(expression: str, variables: Variables) -> Any:
-    """Evaluates an expression. A step that was skipped or failed is null."""
+    """Evaluates a CEL expression. The output of a step that was skipped or failed is null."""
     from dwd.features.runbooks.core import cel  # noqa: PLC0415 - slow to load
 
     used = references(expression)

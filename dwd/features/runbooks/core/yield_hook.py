@@ -4,4 +4,4 @@ from collections.abc import Callable
 from contextvars import ContextVar
 
 YIELD_HOOK = ContextVar[Callable[[], None]]("yield_hook", default=lambda: None)
-"""An evaluation calls this about once a millisecond."""
+"""The function that a CEL evaluation calls about once a millisecond, so that it can be paused or canceled."""
