@@ -168,7 +168,7 @@ class Recent:
         return {metric: sample for metric, (sample, _) in self._last.items()}
 
     def flush(self) -> Work[None]:
-        """Completes the chunks of the open stretch."""
+        """Completes the current chunks by writing the pending repeats of unchanged samples."""
         effort = 0
         for metric in list(self._last):
             self._write_repeats(metric)

@@ -35,7 +35,7 @@ async def _load_runbook(view: View) -> Values:
 
 
 def _parse_parameters(view: View) -> dict[str, str]:
-    """Returns the parameters. They come from the URL, so only dwctl can pass secrets."""
+    """Returns the runbook parameters from the page's URL. A URL must not hold secrets, so only dwctl can pass those."""
     return dict(parse_qsl(view.arguments["given"]))
 
 

@@ -1,6 +1,10 @@
-"""The job `runbook.run`. Its arguments are `runbook` and either an `order` or the parameters of a shipped runbook.
+"""Implements the job `runbook.run`.
 
-A run acts as the identity in the job's row, which the admin API wrote. Arguments never decide its permissions.
+Its argument `runbook` names the runbook. The other arguments are either the runbook's parameters, or `order`, the name
+of a stored run request.
+
+A run has the permissions of the identity that the admin API wrote into the job's row. Arguments never decide its
+permissions.
 """
 
 from __future__ import annotations
@@ -73,6 +77,7 @@ class RunbookKind:
         job.conclude(run.outcome)
 
     async def cancelled(self, job: RunningJob) -> None:
+        """Undoes the completed steps after the job was canceled. Raises DwError if the run finished or failed."""
         run = await self._execute(job, Mode.CANCEL)
         if run.state == "done":
             raise Conflict(

@@ -16,7 +16,10 @@ from dwd.meta.core.command_versions import version_needed_error
 KIND = "runbook.source"
 VERSION = 20
 RUNBOOKS_MAX, TOTAL_BYTES_MAX = 100, 384 * KIB
-"""These limits keep all runbooks within one page of records, which a node can read without a quorum."""
+"""The limits on the number and total size of stored runbooks.
+
+They keep all runbooks within one page of records, which a node can read without a quorum.
+"""
 
 
 @frozen

@@ -20,7 +20,11 @@ _POOL = ThreadPoolExecutor(THREADS, thread_name_prefix="runbooks")
 
 
 async def run_in_pool(work: Callable[[*Given], V], *arguments: *Given) -> V:
-    """Runs `work` in the pool. Its expressions yield often to the event loop, and stop if the caller is cancelled."""
+    """Runs `work` in the runbook thread pool, and returns its result.
+
+    While it evaluates expressions, the thread pauses often so that the event loop can run. Evaluation stops if the
+    caller is canceled.
+    """
     caller_gone = threading.Event()
 
     def pause() -> None:

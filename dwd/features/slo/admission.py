@@ -13,7 +13,10 @@ from dwd.features.slo.reader import SloReader
 from dwd.meta.client import MetaClient
 
 RISKY_JOBS = frozenset({"bucket.profile", "shard.merge"})
-"""The job kinds that wait. Shard splits and moves do not, because they relieve overload and drains need them."""
+"""The job kinds that must wait while an error budget is low.
+
+Shard splits and moves are not included, because they relieve overload and drains need them.
+"""
 
 
 class Admission:

@@ -1,4 +1,4 @@
-"""Rules about error budgets.
+"""Defines the alert rules for error budgets.
 
 Source: the burn rates and their pairs of windows are those of "The Site Reliability Workbook", chapter 5.
 """

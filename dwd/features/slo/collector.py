@@ -28,7 +28,10 @@ from dwd.runtime.worker import Progress
 
 TICK_SECONDS = 2.0
 SAMPLE_SECONDS_MAX = 10
-"""A sample covers the time since the previous one, up to this limit. The rest counts as time without data."""
+"""The longest time that one sample may cover.
+
+A sample covers the time since the previous sample. Any time beyond this limit counts as time without data.
+"""
 BURNING_SECONDS = 5.0
 BUSY_SECONDS = 60.0
 QUIET_SECONDS = 3_600.0
@@ -49,9 +52,10 @@ class Sampler(Protocol):
 
 
 class Collector:
-    """The worker that batches SLO counts. It calls `on_sealed` whenever it adds a batch to the spool.
+    """The worker that collects SLO counts into batches. It calls `on_sealed` whenever it adds a batch to the spool.
 
-    `quiet_at` returns when the node was last seen idle. A bad sample does not count against the time before that.
+    `quiet_at` returns when the node was last confirmed to be idle. If a sample shows a violation, the time before that
+    moment is not counted as bad.
     """
 
     name = "slo.count"
@@ -101,7 +105,7 @@ class Collector:
         return Progress.IDLE
 
     def begin(self) -> None:
-        """Tells the meter the objectives before the first request."""
+        """Passes the active objectives to the request meter. Call it before the first request is served."""
         if self._view.topology_or_none() is not None:
             self.meter.set_objectives(self._catalogue.read_local())
 

@@ -55,10 +55,11 @@ async def burning(meta: MetaClient, clock: Clock) -> list[str]:
 
 
 class LatencyCheck:
-    """Checks the latency since a drill began, without waiting for an alert's long window.
+    """Checks whether latency has worsened since a drill began, sooner than an alert with its long window could.
 
-    Requests are counted by the minute, up to a tick late, so the first minute includes requests from before the drill.
-    Once the nodes have had time to report those, the counts become a baseline. Only later additions are checked.
+    Requests are counted per minute, and up to TICK_SECONDS late. The drill's first minute therefore includes earlier
+    requests. Once the nodes have had time to report those requests, the current counts are saved as a baseline. Only
+    requests counted after that are checked.
     """
 
     def __init__(self, meta: MetaClient, clock: Clock, began_unix_ms: int) -> None:

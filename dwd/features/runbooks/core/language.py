@@ -59,7 +59,7 @@ class Problem:
 
 
 def lint(source: str, verbs: Verbs) -> tuple[Runbook | None, list[Problem]]:
-    """Returns either the runbook or its problems."""
+    """Parses and checks a runbook. Returns (runbook, []) if it is valid, and otherwise (None, problems)."""
     try:
         root = read_document(source)
     except InvalidArgument as error:

@@ -12,9 +12,10 @@ from dwd.meta.core.control.slo_counters.commands import MINUTE, Dimension, Tally
 
 CAUSES_SENT = 8
 CAUSES_KEPT = 64
-"""The most causes of bad events that are sent, and kept, for one series and minute.
+"""The most causes of bad events that are kept in memory for one series and minute.
 
-The limits apply separately to nodes, buckets and error codes. The causes with the highest counts stay.
+CAUSES_SENT limits how many of them are sent. Both limits apply separately to nodes, buckets and error codes. The causes
+with the highest counts are kept.
 """
 
 
@@ -26,7 +27,7 @@ class Sample:
     nodes: tuple[str, ...] = ()
     buckets: tuple[str, ...] = ()
     late_seconds: int = 0
-    """The sample also applies to this many earlier seconds, during which the state could not be known."""
+    """The number of seconds by which the sample is backdated, because the state could not be known sooner."""
 
 
 @dataclass(slots=True)

@@ -1,7 +1,8 @@
-"""Turns sums into error budgets and burn rates.
+"""Computes error budgets and burn rates from counts of total and bad events.
 
-A budget is time: the share of the period that may be bad. Failed requests consume their share of the time over which
-requests were counted. So one failure among a young cluster's few requests does not spend the budget of 30 days.
+A budget is measured in time: it is the fraction of the period that may be bad. For requests, the time consumed is the
+failure rate multiplied by the time over which requests were counted. One failure among a new cluster's few requests
+therefore does not use up the budget of 30 days.
 
 Source: The Site Reliability Workbook, chapter 5, "Multiwindow, multi-burn-rate alerts".
 """
@@ -59,9 +60,10 @@ class BudgetStatus:
     """The total budget. It is None for drills, whose budget is not measured in time."""
     burn: dict[str, float] = field(default_factory=dict)
     unmeasured_seconds: int = 0
-    """Time that no node has reported.
+    """The seconds of the period for which no node reported data.
 
-    It is set only for exposure (reduced redundancy), which every running node counts.
+    It is set only for the objective on exposure, meaning reduced redundancy, because every running node measures that
+    objective.
     """
 
     @property

@@ -30,10 +30,10 @@ class Burn:
 
 
 def spans_of(since: int, now: int, skipped: int = 0) -> tuple[TallySpan, TallySpan]:
-    """Returns two time spans to compare: the hour before `since`, and the most recent minutes after `since`. Times are
-    Unix seconds, and `since` is the start of a minute.
+    """Returns two time spans to compare: the hour before `since`, and the most recent minutes after `since`.
 
-    The first `skipped` seconds from `since` on are in neither span.
+    Times are Unix seconds, and `since` is the start of a minute. The first `skipped` seconds after `since` are in
+    neither span.
     """
     recent = max(since + skipped, (now - WINDOWS[FAST.short]) // MINUTE * MINUTE)
     before = TallySpan(width=MINUTE, start=since - WINDOWS[FAST.long], end=since)

@@ -1,4 +1,7 @@
-"""Explains what consumed an error budget, when, and near which event. All times are Unix seconds."""
+"""Explains what consumed an error budget, when that happened, and which cluster event occurred at that time.
+
+All times are Unix seconds.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,7 @@ from dwd.meta.core.control.slo_counters.commands import MINUTE, QUARTER, Dimensi
 CONSUMERS_MAX = 5
 EPISODES_MAX = 5
 EVENT_SECONDS = 300
-"""An event can be linked to an episode if it is at most this far from the episode's first minute."""
+"""How close a cluster event must be to the first minute of an `Episode` to be shown with that episode."""
 EVENT_CHARACTERS_MAX = 160
 OTHER = "other"
 
@@ -63,7 +66,10 @@ class Explanation:
 
 
 def explain_budget(standing: BudgetStatus, found: TallyRowsAnswer, period: Period, now: int) -> Explanation:
-    """Returns the explanation, whose episodes have no events yet."""
+    """Breaks down a budget's consumption by node, bucket, error code, episode and day.
+
+    The episodes are not yet linked to cluster events. `with_event` does that.
+    """
     bad = sum(row.bad for row in found.rows)
 
     def list_consumers(dimension: Dimension) -> tuple[Consumer, ...]:

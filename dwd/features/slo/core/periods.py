@@ -37,7 +37,7 @@ class Period:
 
 @frozen
 class Exclusion:
-    """A maintenance window: what is counted in it consumes no budget."""
+    """A maintenance window. Errors during this window do not consume any error budget."""
 
     start: int
     end: int

@@ -1,4 +1,4 @@
-"""The report of a month, and its verdict."""
+"""Defines the monthly SLO report, and decides whether its objectives were met."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from dwd.features.slo.core.periods import Exclusion, Period
 
 MET, MISSED, NO_DATA = "met", "missed", "no data"
 IN_BUDGET = "in budget"
-"""Replaces MET until the month has ended."""
+"""The verdict that is shown instead of MET while the month has not ended."""
 
 
 @frozen

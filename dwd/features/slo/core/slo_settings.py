@@ -1,4 +1,4 @@
-"""The settings of the cluster that steer SLOs."""
+"""Defines the cluster settings for SLOs."""
 
 from __future__ import annotations
 
