@@ -30,7 +30,10 @@ class ObjectiveEntry(Entry):
 
 
 class ObjectiveHandler(Handler[ObjectiveEntry]):
-    """The API replaces all objectives at once, so each call holds everything that was planned before it."""
+    """Reads and applies the objectives of a configuration file.
+
+    The API replaces all objectives at once, so each planned call also includes the changes that were planned before it.
+    """
 
     model, read_method = ObjectiveEntry, "Slos/ListObjectives"
 

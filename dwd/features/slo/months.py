@@ -30,12 +30,15 @@ from dwd.runtime.worker import Progress
 
 REPORTS_KEPT = 60
 GRACE_SECONDS = int(2 * QUIET_SECONDS)
-"""A month is closed this long after its end. By then every running node has sent its last counts of it."""
+"""How long after the end of a month its report is generated.
+
+By then, every running node has sent its last counts for that month.
+"""
 _KIND = "slo.report"
 
 
 class MonthlyReports:
-    """Provides the monthly reports. It is stateless, and reads as `SloReader` does."""
+    """Reads and builds monthly reports. It is stateless, and reads the local control replica through `SloReader`."""
 
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._meta = meta
@@ -84,9 +87,10 @@ class MonthlyReports:
 
 
 class ReportWorker:
-    """Worker "slo.report": the control group's leader stores each month's report, and passes it to `send`.
+    """The worker that stores each month's report and passes it to `send`. Only the control group leader does this.
 
-    A report is stored before it is sent, and marked afterwards. So `send` must ignore an edition that it already got.
+    A report is stored first, then sent, and then marked as sent. It can therefore be sent twice, so `send` must ignore
+    an edition that it has already received.
     """
 
     name = "slo.report"
@@ -132,7 +136,10 @@ class ReportWorker:
         return replace(await self._months.build_report(objectives, period), edition=1)
 
     async def _amend(self, old: Report) -> Report | None:
-        """Returns the report with late counts added, or None. It is resent only if bad counts or a verdict changed."""
+        """Rebuilds a stored report to include counts that arrived late. Returns None if there is nothing to add.
+
+        The report is sent again only if a count of bad events or a verdict changed.
+        """
         objectives = [status.objective for status in old.standings]
         pairs = list(zip(old.standings, await self._reader.read_statuses(objectives, old.period), strict=True))
         gains = [now.counts.total - then.counts.total for then, now in pairs]

@@ -1,4 +1,4 @@
-"""Service level objectives: their budgets, what consumed them, and the monthly reports."""
+"""Serves the console pages for SLOs: error budgets, what consumed them, and the monthly reports."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from dwd.api.s3.exchange import Reply
 from dwd.base.errors import InvalidArgument
 
 FORMATS = {"pdf": "pdf", "html": "html", "markdown": "md"}
-"""The formats of a report, with the endings of their files."""
+"""Maps each report format to its file extension."""
 PERIODS = {"": "Last 30 days", "this": "This month", "last": "Last month"}
 
 

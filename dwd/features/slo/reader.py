@@ -1,4 +1,7 @@
-"""Reads error budgets from the local control replica. It needs no quorum and wakes nobody, so it works in an outage."""
+"""Reads error budgets from this node's replica of the control group.
+
+A read needs no quorum and wakes no other node, so it also works during an outage.
+"""
 
 from __future__ import annotations
 
@@ -41,13 +44,19 @@ _RECORD_NAME = "log"
 
 @frozen
 class MaintenanceLog:
-    """The maintenance windows that have begun, keyed by silence name. Alerting keeps them only briefly."""
+    """The maintenance windows that have begun, keyed by the name of their alert silence.
+
+    SLOs keep their own copy, because alerting keeps past windows only briefly.
+    """
 
     windows: dict[str, Exclusion]
 
 
 class SloReader:
-    """A stateless reader. Every call raises Unavailable on a node without a replica of the control group."""
+    """Reads error budgets and explains them. It is stateless.
+
+    Every call raises Unavailable on a node without a replica of the control group.
+    """
 
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock
@@ -86,7 +95,10 @@ class SloReader:
         return tuple([await self._add_gaps(budget_status(slo, sums, period, now), period) for slo, sums in pairs])
 
     async def _add_gaps(self, status: BudgetStatus, period: Period) -> BudgetStatus:
-        """Adds the unmeasured time, except in the last hour, whose good time the nodes may not have reported yet."""
+        """Returns the status with `unmeasured_seconds` set.
+
+        The last hour is ignored, because nodes may not yet have reported time without violations.
+        """
         end = min(period.end, int(self.now - QUIET_SECONDS) // QUARTER * QUARTER)
         if status.objective.indicator is not Indicator.EXPOSURE or status.objective.bucket or end <= period.start:
             return status

@@ -15,11 +15,14 @@ from dwd.meta.local import Consensus
 from dwd.regions.replication.lag_watch import LagWatch
 
 LEADERLESS_SECONDS = 10.0
-"""No election takes this long while a majority of the control group's voters is up."""
+"""How long the control group must be without a leader before its quorum counts as lost.
+
+No election takes this long while a majority of the voters is up.
+"""
 LAG_AGE_SECONDS_MAX = 60.0
 LATE_SECONDS_MAX = 900
 _TICK_SECONDS = 1.0
-"""The samples of one tick are taken within this time."""
+"""The time within which the collector samples all objectives once."""
 
 
 class Samplers:
@@ -52,7 +55,10 @@ class Samplers:
         )
 
     def _sample_exposure(self, bucket: str) -> Sample:
-        """Samples reduced redundancy. Metadata counts too, because it holds small objects and locates all blocks."""
+        """Samples whether data or metadata currently has reduced redundancy.
+
+        Metadata is included, because it holds small objects and the locations of all blocks.
+        """
         host, now = self._host, self._clock.monotonic()
         if host.leader_node(CONTROL_GROUP):
             self._led_at = now

@@ -1,4 +1,4 @@
-"""The table `slo`."""
+"""Implements the SQL table `slo`, which shows the status of each objective."""
 
 from __future__ import annotations
 

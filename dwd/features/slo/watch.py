@@ -1,4 +1,7 @@
-"""Refreshes the error budgets, for the gauges on the control group's leader and to pause rebalancing on every node."""
+"""Periodically recomputes the error budgets.
+
+The control group leader exports them as gauges. Every node uses them to decide whether to pause rebalancing.
+"""
 
 from __future__ import annotations
 
@@ -51,7 +54,7 @@ _FIGURES: dict[Gauge, Callable[[BudgetStatus], float | None]] = {
 
 
 class BudgetWatch:
-    """Worker "slo.budgets". Each poll calls `hold` with whether rebalancing must wait."""
+    """The worker that recomputes the error budgets. Each run tells the callback `hold` whether to pause rebalancing."""
 
     name = "slo.budgets"
     idle_seconds = 5.0

@@ -1,4 +1,4 @@
-"""The section of dwd.toml for clients of PostgreSQL."""
+"""Defines the section of dwd.toml that configures the listener for PostgreSQL clients."""
 
 from __future__ import annotations
 

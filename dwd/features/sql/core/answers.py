@@ -39,7 +39,7 @@ class Progress:
     """How far the query has come. It is sent a few times a second."""
 
     fraction: float | None
-    """From 0 to 1, or None where the engine cannot tell."""
+    """The completed fraction of the query, from 0 to 1, or None if the engine cannot estimate it."""
     scanned_bytes: int
 
 
@@ -52,7 +52,10 @@ class Summary:
     seconds: float
     plan: str = ""
     notices: tuple[str, ...] = ()
-    """Notes on what was guessed about the files, and on the options that override each guess."""
+    """Messages for the user about file properties that had to be guessed.
+
+    They also name the options that set those properties explicitly.
+    """
 
 
 Part: TypeAlias = Head | Batch | Progress | Summary

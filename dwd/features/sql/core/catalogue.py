@@ -1,4 +1,4 @@
-"""What a query may name: system tables, views and files."""
+"""Defines the data sources that a query can read: system tables, views and files."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class Table:
     columns: tuple[Column, ...]
     comment: str = ""
     pushed_down: tuple[str, ...] = ()
-    """The columns whose conditions narrow the scan."""
+    """The columns whose WHERE conditions are pushed down to the scan, so that it reads fewer rows."""
 
 
 @frozen
@@ -28,7 +28,7 @@ class View:
 
     name: str
     pattern: str
-    """Such as "bucket/prefix/*.parquet"."""
+    """The glob pattern that selects the files, such as "bucket/prefix/*.parquet"."""
     format: str
     """"parquet", "csv" or "json"."""
     options: tuple[tuple[str, Option], ...] = ()
@@ -44,9 +44,12 @@ class Catalogue:
     tables: tuple[Table, ...] = ()
     views: tuple[View, ...] = ()
     user: str = ""
-    """What `current_user` answers."""
+    """The value that the SQL function `current_user` returns."""
     unreadable: tuple[str, ...] = ()
-    """The names for which `has_table_privilege` is false. Rights are enforced where the rows are read."""
+    """The tables and views for which `has_table_privilege` returns false.
+
+    This is only informational. Access is enforced where the rows are read.
+    """
 
     @property
     def sources(self) -> tuple[Table | View, ...]:
@@ -63,4 +66,4 @@ class File:
     size: int
     modified_unix_ms: int
     table: str = field(default="", compare=False)
-    """Describes the Delta Lake, Iceberg or Hudi table in which a wildcard found the file."""
+    """Describes the Delta Lake, Iceberg or Hudi table that contains the file, if a wildcard matched the file."""

@@ -57,7 +57,8 @@ def decode_to_utf8(chunks: Iterator[bytes], path: str, encoding: str, *, lenient
 def _detect_encoding(head: bytes, stated: str) -> str:
     """Picks the encoding of a file without a byte order mark.
 
-    Detected Unicode overrides a stated code page, so one pattern can match files of both kinds.
+    If the file is recognized as Unicode, the code page in `stated` is ignored. One query can therefore read a mix of
+    Unicode files and files in that code page.
     """
     if stated.endswith(("-le", "-be")):
         return stated

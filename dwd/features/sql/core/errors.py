@@ -177,7 +177,10 @@ def position(error: DwError) -> int:
 
 
 def stale_table_error(table: str, verb: str) -> Unavailable:
-    """Returns the error for a table that may lack its newest rows, since a result cannot carry a warning."""
+    """Returns the error for a table that may lack its newest rows.
+
+    The query must fail, because a result cannot carry a warning.
+    """
     message = f"table {table} may be missing its newest rows because its group has no quorum"
     return Unavailable("sql.stale_table", message, hint=f"run `{verb}` to see this node's data and its age")
 
