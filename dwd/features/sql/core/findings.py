@@ -21,8 +21,11 @@ class Technique(StrEnum):
 
 @frozen
 class InjectionFinding:
-    """Names a technique and where it was seen. It holds no value, because a parameter may be a secret."""
+    """A suspected SQL injection: its technique, and where it was found.
+
+    The suspicious value is not stored, because a parameter may be a secret.
+    """
 
     technique: Technique
     parameter: str = ""
-    """The name of the parameter, or empty for the text."""
+    """The name of the suspicious parameter, or "" if the finding is in the query text."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import StrEnum
 
 SCHEMES = ("dwd://", "s3://")
-"""A pattern may begin with one of these. Both mean this cluster."""
+"""The URL schemes with which a file pattern may begin. Both refer to this cluster."""
 
 
 class Format(StrEnum):

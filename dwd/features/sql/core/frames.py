@@ -1,7 +1,7 @@
 """The protocol between the daemon and its query workers.
 
 A worker gets its task and returns its result on its main socket (`line`). On each of several data sockets (`lanes`) it
-sends one request for its sources and waits for the reply. Both kinds carry frames:
+sends one request for file or table data and waits for the reply. All sockets carry frames:
 
     | kind: 1 byte | number: 4 bytes | length: 4 bytes | payload |
 
@@ -23,9 +23,12 @@ from dwd.features.sql.core.statements import Limits, Statement
 
 HEADER = struct.Struct("!BII")
 RANGE = struct.Struct("!QI")
-"""The offset and the length of a read. The path follows."""
+"""The start of a READ frame's payload: the offset and length to read. The file's path follows."""
 COMMAND = struct.Struct("!?Q")
-"""A command to the template process that forks workers: whether to fork or end a worker, and its number."""
+"""The format of a command to the template process, which forks the query workers.
+
+The first field says whether to fork or end a worker. The second is the worker's number.
+"""
 
 LANES = 8
 RANGE_BYTES_MAX = 4 * MIB
@@ -106,7 +109,10 @@ class WorkerTask:
 
 @frozen
 class Findings:
-    """The results of injection detection. The daemon serves no data socket until it has evaluated them."""
+    """The suspected SQL injections that a worker reports.
+
+    The daemon answers none of the worker's data requests until it has evaluated these findings.
+    """
 
     findings: tuple[InjectionFinding, ...]
 
@@ -120,7 +126,7 @@ class Found:
 
 @frozen
 class Failed:
-    """A DwError on its way to the daemon."""
+    """A DwError, in the form in which a worker sends it to the daemon."""
 
     kind: str
     code: str

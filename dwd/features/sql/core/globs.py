@@ -23,7 +23,10 @@ from dwd.objects.core.names import BUCKET_NAME, KEY
 _TOKEN = re.compile(r"(?P<folders>(?<![^/])\*\*(?:/|\Z))|(?P<any>\*+)|(?P<one>\?)|\[(?P<set>!?+.[^]]*)]|.", re.DOTALL)
 _RANGE = re.compile(r"(.)(?:-(.))?", re.DOTALL)
 _HIDDEN = re.compile(r"(?<![^/])(?:\.[^/]*+|_[^/=]*+|[^/]*(?:\._COPYING_|_\$folder\$))(?![^/])")
-"""Finds the hidden names in a path. A folder such as `_day=1` is a partition."""
+"""Matches the hidden file and folder names in a path.
+
+A folder such as `_day=1` is a table partition, so it does not count as hidden.
+"""
 _MARKER = re.compile(
     r"""
     _SUCCESS | _temporary | _logs | __magic(_job-.*)? | \..*\.crc | .*\._COPYING_ | .*_\$folder\$  # Hadoop
@@ -39,7 +42,7 @@ _BRACKET = re.compile(r"(\[[*?\[]])|\[")
 
 @frozen
 class Glob:
-    """The keys of one bucket that a pattern stands for."""
+    """A parsed file pattern, which matches keys in one bucket."""
 
     bucket: str
     prefix: str

@@ -1,4 +1,5 @@
-"""The pages in which rows of system tables go to a worker: columns of text, which SQLite and Arrow handle in C.
+"""Encodes rows of system tables as pages, in which they are sent to a query worker. A page stores each column as text,
+which SQLite and Arrow can process in C.
 
     page:    u32 rows | for each column: u32 length | cells, parted by FF           numbers are big-endian
     cell:    FE for NULL; else the value as UTF-8

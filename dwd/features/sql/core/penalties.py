@@ -1,10 +1,11 @@
-"""Delays the queries of callers who fail too often. Probing for injection takes thousands of failures, unlike a typo.
+"""Delays the queries of callers whose queries fail too often.
 
-Each failure adds to a score of its user and of its address, and scores fall with time. Above the allowed score, queries
-start one at a time, and the pause between them doubles with each further failure.
+Probing for SQL injection causes thousands of failures, while typos cause only a few. Each failure raises a score for
+its user and another for its address. Scores decay over time. Above the allowed score, queries start one at a time, and
+the pause between them doubles with each further failure.
 
-Invariant: an address delays only users whose own score is above TYPOS. A user who shares an attacker's address is
-therefore not delayed for a typo.
+Invariant: an address's score delays only users whose own score is above TYPOS. A user who shares an attacker's address
+is therefore not delayed for a typo.
 """
 
 from __future__ import annotations
@@ -14,16 +15,16 @@ from collections import OrderedDict
 from dataclasses import dataclass
 
 FORGIVEN_SECONDS = 10.0
-"""A score falls by one in this time."""
+"""The time in which a failure score decays by one."""
 ADDRESS_TIMES = 3
-"""An address is allowed this many times the failures of a user."""
+"""The ratio of the failure score allowed for an address to the score allowed for a user."""
 TYPOS = 3
 PAUSE_SECONDS_MIN = 0.1
 PAUSE_SECONDS_MAX = 10.0
 EXCESS_MAX = 30
 """The most that a score can exceed its limit, so every penalty ends within five minutes of the last failure."""
 SCORES_MAX = 10_000
-"""Above this many scores, the least recently raised one is dropped."""
+"""The most scores that are tracked. Beyond this limit, the score that was raised least recently is dropped."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -38,7 +39,10 @@ class _Score:
 
 
 class Penalties:
-    """The scores of one node. Times are monotonic seconds, and `allowed` is the score that a user may have."""
+    """Tracks the failure scores of users and addresses on one node.
+
+    Times are monotonic seconds. `allowed` is the highest score that a user may have without being delayed.
+    """
 
     def __init__(self) -> None:
         self._scores: OrderedDict[str, _Score] = OrderedDict()

@@ -1,4 +1,8 @@
-"""The options of `read(...)`. They are named as in DuckDB's readers, and none writes or reaches beyond the files."""
+"""Defines and validates the options of the SQL function `read(...)`.
+
+The options have the same names as in DuckDB's file readers. No option writes anything, or accesses anything but the
+files being read.
+"""
 
 from __future__ import annotations
 

@@ -39,7 +39,7 @@ class Scan:
     named: tuple[str, ...] = ()
     """The buckets that the statement names explicitly.
 
-    A scan could not find them all otherwise, because a bucket listing omits the buckets of other owners.
+    The scan needs these names, because listing buckets omits those that belong to other users.
     """
     distinct: bool = False
     """True if the query ignores duplicate rows."""
@@ -76,7 +76,7 @@ class OperatorTable:
 
     table: Table
     method: str
-    """A scan is authorized and audited as a call of this method of the admin API, such as "Events/ListEvents"."""
+    """The admin API method whose authorization and auditing apply to a scan, such as "Events/ListEvents"."""
     rows: Callable[[Any, Scan], AsyncGenerator[Iterable[Row], None]]
     """Takes the node's context, and yields batches of rows."""
 

@@ -18,15 +18,18 @@ DIALECT_SETTING = "dwd.dialect"
 Value: TypeAlias = (
     "bool | int | float | Decimal | str | bytes | dt.date | dt.time | dt.timedelta | tuple[Value, ...] | None"
 )
-"""The value of a parameter. A `datetime.datetime` is a `datetime.date` too, and a tuple is a list."""
+"""The value of a query parameter. `dt.date` also covers `dt.datetime`, and a tuple represents an SQL list."""
 
 
 class Dialect(StrEnum):
-    """How the text is written."""
+    """The SQL dialect in which a statement is written."""
 
     DUCKDB = "duckdb"
     POSTGRES = "postgres"
-    """As DUCKDB, with PostgreSQL's meaning of expressions, its catalogue and the functions that its clients call."""
+    """Like DUCKDB, but expressions have PostgreSQL's semantics.
+
+    It also provides PostgreSQL's system catalog, and the functions that PostgreSQL clients call.
+    """
 
 
 class Mode(StrEnum):
@@ -82,7 +85,10 @@ class Statement:
 
     text: str
     parameters: Mapping[str, Value] = field(default_factory=dict, repr=False)
-    """The names have no dollar sign. The nth question mark, and `$n`, have the name "n", counted from 1."""
+    """The parameter values by name, without the dollar sign.
+
+    Positional parameters, written as `?` or `$n`, are named "1", "2" and so on.
+    """
     dialect: Dialect = Dialect.DUCKDB
     mode: Mode = Mode.RUN
     encoding: Encoding = Encoding.JSON
@@ -95,7 +101,7 @@ class Statement:
     cursors: tuple[str, ...] = ()
     """For POSTGRES: the names of the session's open cursors."""
     copy: CopyOptions | None = None
-    """For POSTGRES: each row is a CopyData message instead."""
+    """For POSTGRES: the options of COPY TO STDOUT. If set, rows are sent as CopyData instead of DataRow messages."""
     following: str = ""
     """For POSTGRES: the statements after this one in the client's text. Only injection detection reads them."""
     timeout_seconds: float | None = None
@@ -103,7 +109,10 @@ class Statement:
 
     @property
     def semantics(self) -> Dialect:
-        """The dialect that evaluates expressions. A PostgreSQL session can choose DuckDB's and keep its catalog."""
+        """The dialect whose rules apply when expressions are evaluated.
+
+        A PostgreSQL session can choose DuckDB's rules and still use PostgreSQL's catalog.
+        """
         return Dialect(self.settings.get(DIALECT_SETTING, self.dialect).casefold())
 
 

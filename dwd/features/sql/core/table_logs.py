@@ -20,7 +20,7 @@ class TableLogs:
     def __init__(self, bucket: str) -> None:
         self._bucket = bucket
         self._tables: dict[str, str] = {}
-        """The log's prefix, by the table's folder."""
+        """Maps each table's folder to the key prefix of its log."""
         self._searched: set[str] = set()
         self._log_folders: set[str] = set()
 
@@ -31,12 +31,18 @@ class TableLogs:
                 self._tables[key[:offset]] = log
 
     def observe_folder(self, folder: str) -> None:
-        """Records a listing's common prefix if it may be a log folder, since the listing omits the keys below it."""
+        """Remembers a folder from a listing if it may contain a table's log.
+
+        Such a folder must be searched separately, because the listing omits the keys inside it.
+        """
         if f"/{folder}".endswith(_LOG_FOLDERS):
             self._log_folders.add(folder)
 
     def take_unsearched_prefixes(self, prefix: str) -> list[str]:
-        """Returns the possible log prefixes that a listing of `prefix` does not cover. Each is returned only once."""
+        """Returns the key prefixes that must still be listed to find the logs of tables that contain `prefix`.
+
+        A listing of `prefix` itself does not cover them. Each prefix is returned only once.
+        """
         folders = [folder for folder in list(_walk_parents(prefix))[:DEPTH_MAX] if folder not in self._searched]
         self._searched.update(folders)
         return [
