@@ -1,4 +1,7 @@
-"""The table `audit`, newest first. Its records are checked against their hashes, as those of `dwctl audit` are."""
+"""Provides the SQL table `audit`, which lists audit records newest first.
+
+Each record is verified against its hash, as in `dwctl audit`.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,7 @@ from dwd.features.sql.core.scans import OperatorTable, Scan
 from dwd.features.sql.core.tables import INTEGER, TEXT, TIME, table
 
 PAGE_RECORDS = 100
-"""Small enough that a page of the largest records still fits."""
+"""The number of records per page. It is small enough that a page fits even if every record has the maximum size."""
 _COLUMN_OF = {field: "who" if field == "user" else field for field in TEXT_FIELDS}
 """Maps event fields to column names. `user` becomes `who`, because `user` is a function in SQL."""
 

@@ -52,7 +52,10 @@ def add_status(context: FeatureContext, reply: Any) -> None:
 def install_audit_hook(
     middleware: Middleware, audit: AuditLog, view: ControlView, clock: Clock, refused: Callable[[], Limit]
 ) -> Iterator[RequestAuditor]:
-    """Reports requests to the audit log. Yields the worker that closes each counting period."""
+    """Reports requests to the audit log while the context is open.
+
+    Yields the `RequestAuditor`, a worker that periodically closes the current period of request counts.
+    """
     shortages = DiskShortages(view)
     auditor, levels = RequestAuditor(audit, clock, refused, lambda: bool(shortages.by_node())), Levels()
     middleware.witness = auditor

@@ -37,7 +37,7 @@ ANSWER_BYTES_MAX = 256 * KIB
 READ_BYTES = 16_384
 MESSAGE_SIZE_VERSION = 19
 PROBE_SECONDS = DIAL_SECONDS + 1
-"""Long enough to try a second address of the host."""
+"""The timeout for testing whether a sink's port is open. It is long enough to try a second address of the host."""
 
 
 def cluster_name(view: ControlView) -> str:
@@ -142,9 +142,9 @@ def _try_handshake(tls: ssl.SSLObject) -> bool:
 
 
 async def choose_port(sink: Sink, vendor_port: int, old: Sink | None) -> Sink:
-    """Returns the sink with the port to use.
+    """Chooses between the sink's own port and `vendor_port`, and returns the sink with the chosen port.
 
-    If the replaced sink `old` used the sink's port or `vendor_port` on this host, that port stays. Otherwise
+    `old` is the sink being replaced. If it used either port on the same host, that port is kept. Otherwise
     `vendor_port` is chosen, unless it is closed and the sink's own port is open.
     """
     moved = replace(sink, endpoint=f"{sink.endpoint.rpartition(':')[0]}:{vendor_port}")
@@ -155,7 +155,9 @@ async def choose_port(sink: Sink, vendor_port: int, old: Sink | None) -> Sink:
 
 
 def with_message_size(sink: Sink, old: Sink | None, *, is_given: bool, active_version: int) -> Sink:
-    """Applies the default message size, or that of the sink being replaced.
+    """Returns the sink with its message size limit set.
+
+    If no size is given, a syslog sink inherits the size of `old`, the sink being replaced, or gets the default.
 
     Raises Conflict if a size is given before every node supports that option.
     """

@@ -1,10 +1,11 @@
-"""Sends the audit log to each sink, from the leader of the audit group.
+"""Sends the audit log to each SIEM sink. This runs on the leader of the audit group.
+
+Records are read from the audit group, or from the archive once the group has trimmed them. Each sink has a cursor that
+marks the next record to send.
 
 Invariants: a cursor passes a record only once the sink has it, so a sink gets each record at least once, and in order.
-No sink waits for another, and the audit log waits for none.
-
-The records come from the audit group, or from the archive once the group has trimmed them.
-Invariant: a cursor jumps in the chain only if an audit record says so.
+No sink waits for another sink, and the audit log waits for no sink. Every skip or rewind of a cursor is itself recorded
+in the audit log.
 """
 
 from __future__ import annotations
@@ -41,7 +42,10 @@ BATCH_BYTES = 256 * KIB
 ROUND_SECONDS = 10.0
 """The worker sends batches to a sink for this long, and then checks whether it should continue."""
 SAVE_SECONDS = 5.0
-"""A cursor is saved in the control group at most this often. The next leader may resend what was sent since."""
+"""The minimum interval between saves of a cursor in the control group.
+
+The next leader may resend the records that were sent after the last save.
+"""
 BACK_OFF_SECONDS_MAX = 60.0
 PAUSED_MS = 60_000
 
@@ -196,7 +200,9 @@ class Outbox:
         return self._reader.leads()
 
     async def read(self, sink: str, cursor: Cursor, limit: int) -> tuple[Cursor, Sequence[Record]]:
-        """Returns the cursor, moved if records expired or were lost, and the next records.
+        """Returns the sink's cursor and the next records to send.
+
+        The returned cursor skips ahead if records have expired, and is rewound if the audit log has lost records.
 
         A read from an archived segment may return more than `limit` records.
         """

@@ -14,7 +14,7 @@ from dwd.net.keys.keyring import Keyring
 
 KIND = "siem.sink"
 SINKS_MAX = 8
-"""All sinks together fit the one page that `list_cached` reads."""
+"""The maximum number of sinks. It ensures that all sinks fit in the single page that `list_cached` reads."""
 
 
 class SinkStore:

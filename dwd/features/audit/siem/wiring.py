@@ -22,6 +22,8 @@ _log = structlog.get_logger("dwd.siem")
 
 
 async def workers(context: FeatureContext) -> tuple[Worker, ...]:
+    """Builds the SIEM exporter and registers its lag gauge."""
+
     async def send(sink: Sink, secret: str, records: Sequence[Record]) -> Receipt:
         return await deliver(sink, secret, records, cluster_name(context.meta.view))
 

@@ -1,4 +1,4 @@
-"""Runs the worker that ships the changes of continuous policies, on the leader of the control group.
+"""Copies the changes of continuous backup policies to their repositories, on the leader of the control group.
 
 Each policy has its own task, so a slow target blocks no other.
 """
@@ -62,9 +62,12 @@ RETRY_SECONDS = 2.0
 RUN_AGAIN_SECONDS = 60.0
 AUTOMATIC_AGAIN_SECONDS = 3600.0
 UNSCHEDULED_MS = DAY_MS
-"""The backup interval of a policy without a schedule. Only changes older than a backup can be pruned."""
+"""The backup interval of a policy without a schedule.
+
+Such a policy still needs backups, because archived changes can be pruned only once a newer backup exists.
+"""
 HEARTBEAT_MS = 300_000
-"""How often the archive's end is advanced while nothing changes."""
+"""How often an archive is marked as up to date while there are no changes to copy."""
 SEGMENT_BYTES = 8 * MIB
 SEGMENT_SECONDS = 10.0
 COPIED_AT_ONCE = 128

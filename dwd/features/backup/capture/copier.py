@@ -1,4 +1,4 @@
-"""Converts a shard's version images to saved versions, and copies the blocks that the repository lacks.
+"""Converts object versions from a shard to their backup format, and copies the blocks that the repository lacks.
 
 Invariant: a block counts as unreadable only after the shard confirms that the location tried is current.
 """
@@ -32,7 +32,10 @@ from dwd.runtime.observability.metrics import Audience, counter
 _log = structlog.get_logger("dwd.dr")
 
 BLOCKS_AT_ONCE = 4
-"""Each block is briefly in memory twice. With packs, a copier holds about 50 MiB, or 100 for a distant target."""
+"""The number of blocks that are copied concurrently.
+
+Each block is briefly in memory twice. Including packs, a copier holds about 50 MiB, or 100 MiB for a distant target.
+"""
 BLOCKS_A_ROUND = 256
 READ_SECONDS = 60.0
 ABSENCE_SECONDS = 300.0
@@ -44,7 +47,10 @@ _COPIED = counter("dwd.backup.copied", "Bytes of block data read for backups", "
 
 
 class Copier:
-    """Copies data for one backup or shipment. Raises Conflict HISTORY_LOST, and read and target errors."""
+    """Copies object data for one backup or one batch of archived changes.
+
+    Raises Conflict HISTORY_LOST, and any error from reading blocks or writing to the target.
+    """
 
     def __init__(self, dr: DrContext, watcher: ScopeWatcher, blobs: BlobWriter, pace: Pace) -> None:
         self._dr, self._watcher, self._blobs, self._pace = dr, watcher, blobs, pace
@@ -149,7 +155,10 @@ class Copier:
                 return piece
 
     async def _refresh_location(self, placed: PlacedBlock) -> PlacedBlock:
-        """Returns an extent's current location. Raises Unavailable if its block is gone, so rows are reread."""
+        """Looks up an extent's current location.
+
+        Raises Unavailable if its block no longer exists, so that the retry reads the version rows again.
+        """
         meta, owned = self._dr.meta, placed.owned
         query = FindBlocks(blocks=(owned.stored.block,))
         reply = await meta.read_key(owned.bucket, owned.key, query, deadline=self._dr.deadline())

@@ -1,4 +1,7 @@
-"""Forces the archiver to flush up to a stamp now. When nothing changes, it flushes only every few minutes."""
+"""Makes the archiver save all changes up to a given timestamp immediately.
+
+Otherwise, while nothing changes, the archiver advances the archive only every few minutes.
+"""
 
 from __future__ import annotations
 

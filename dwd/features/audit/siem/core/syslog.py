@@ -20,7 +20,10 @@ from dwd.features.audit.siem.core.sinks import Sink, SinkKind
 from dwd.objects.s3protocol.dates import iso_date
 
 MESSAGE_BYTES_DEFAULT = 8_000
-"""By default rsyslog splits a message of about 8 KiB or more, and reads the rest as further messages."""
+"""The default size limit of a syslog message.
+
+By default rsyslog splits a message of about 8 KiB or more, and reads the rest as further messages.
+"""
 CUT = "...[cut]"
 _LOG_AUDIT = 13
 _WARNING, _NOTICE, _INFORMATIONAL = 4, 5, 6
