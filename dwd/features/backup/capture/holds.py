@@ -53,7 +53,9 @@ def history_lost(reason: str) -> Conflict:
 
 @frozen(kw_only=False)
 class Hold:
-    """One changelog hold across shards. A job passes its `fence`.
+    """Controls one changelog hold on a set of shards.
+
+    A job passes its fencing token as `fence`, which is sent with every command.
 
     Methods raise whatever metadata reads and proposals raise.
     """
@@ -112,9 +114,10 @@ class Hold:
     async def read_changes(
         self, shards: Iterable[GroupId], after: Stamp, cut: Stamp, bytes_max: int
     ) -> tuple[list[VersionImage], Stamp]:
-        """Returns about `bytes_max` of the next changes, in order, and the stamp up to which they are complete.
+        """Reads about `bytes_max` bytes of the changes between the timestamps `after` and `cut`, in order.
 
-        If `cut` is later than `after`, so is the returned stamp. Raises Conflict HISTORY_LOST.
+        Returns the changes and the timestamp up to which they are complete. That timestamp is later than `after`
+        whenever `cut` is. Raises Conflict HISTORY_LOST.
         """
         images: list[VersionImage] = []
         for shard in shards:

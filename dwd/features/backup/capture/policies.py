@@ -16,7 +16,10 @@ from dwd.meta.core.shard.changelog.holds import HELD_BYTES_MAX, HOLDS_MAX
 from dwd.objects.context import read_current_bucket
 
 POLICIES_MAX = HOLDS_MAX // 2
-"""A policy needs a second changelog hold while it takes a new base backup."""
+"""The maximum number of backup policies.
+
+It is half the limit on changelog holds, because a policy needs a second hold while it takes a new base backup.
+"""
 HOLD_BYTES_MIN = 1 * MIB
 BYTES_PER_SECOND_MIN = 64 * KIB
 

@@ -40,18 +40,24 @@ class Source:
     scope: Scope = field(default_factory=Scope)
     shard_map_epoch: int = 0
     recoveries: int | None = None
-    """The number of quorum recoveries that no longer raise an alarm. Release 1.1 does not record it."""
+    """The number of recoveries from quorum loss that the base backup accounts for.
+
+    Any further recovery raises an alarm. Release 1.1 does not record this field.
+    """
 
 
 @frozen
 class Loss:
-    """Names some versions whose bytes the repository lacks. `since` is when the oldest of them was written."""
+    """Describes the object versions that were backed up without their data.
+
+    `names` lists some of the versions, and `since` is when the oldest version was written.
+    """
 
     since: Stamp
     names: str
     versions: int = 0
     found_by: JobId | None = field(default=None, compare=False)
-    """The first run that lacked exactly these versions."""
+    """The first backup job that failed to save exactly these versions."""
 
 
 def summarize_loss(versions: Iterable[SavedVersion]) -> Loss | None:
@@ -72,7 +78,7 @@ class PolicyCursor:
     source: Source = field(default_factory=Source)
     hold: str = ""
     hold_bytes: int = 0
-    """The policy's size limit, as last sent to all shards."""
+    """The size limit of the changelog hold, as last sent to all shards."""
     last: Run | None = None
     archive: int = 0
     """The archive's folder number, or 0 if nothing is archived. While it is set, only the archiver trims the hold."""
@@ -85,13 +91,16 @@ class PolicyCursor:
     pruned_for: JobId | None = None
     """The last run that has asked for a prune."""
     wanted: int = 0
-    """The archiver ships up to this stamp even if nothing has changed."""
+    """The timestamp up to which a flush was requested. The archiver advances to it even if nothing has changed."""
     loss: Loss | None = None
-    """While this is set, every run is a base backup, which retries the missing bytes."""
+    """The versions that were saved without their data.
+
+    While this is set, every run is a base backup, which tries again to read that data.
+    """
     control: bytes = b""
     """The `control_digest` of the newest control state in the repository. Release 1.1 does not record it."""
     control_changed_unix_ms: int = 0
-    """When the control state was first seen to differ from that digest."""
+    """When the cluster's control state was first seen to differ from the digest in `control`."""
 
 
 def control_digest(saved: bytes) -> bytes:
@@ -136,7 +145,10 @@ def is_current(dr: DrContext, policy: Policy, source: Source) -> bool:
 
 
 def is_outdated(dr: DrContext, source: Source) -> bool:
-    """Returns whether a shard split would invalidate `source`, although a new base backup would survive splits."""
+    """Returns whether `source` is tied to one shard map although the cluster version no longer requires that.
+
+    A shard split would invalidate such a source, whereas a new base backup would survive splits.
+    """
     return source.shard_map_epoch != ANY_MAP and dr.meta.version(CONTROL_GROUP) >= INHERITED_VERSION
 
 
@@ -145,7 +157,7 @@ def _get_shard_map_epoch(dr: DrContext) -> int:
 
 
 def streams_of(source: Source, shards: tuple[GroupId, ...]) -> dict[int, tuple[GroupId, ...]]:
-    """Returns the shards whose changes each stream of the source's archive holds."""
+    """Maps each change stream of the source's archive to the shards whose changes it contains."""
     return {ALL_SHARDS: shards} if source.shard_map_epoch == ANY_MAP else {shard: (shard,) for shard in shards}
 
 

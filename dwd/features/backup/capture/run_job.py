@@ -61,7 +61,7 @@ _log = structlog.get_logger("dwd.dr")
 
 SPEAK_SECONDS = 5.0
 BASES_MAX = 3
-"""A run fails after losing its changelog during this many base backups."""
+"""The maximum number of base backups that one run attempts. The run fails if it loses its changelog in all of them."""
 
 
 class RunKind:
@@ -205,7 +205,10 @@ class RunKind:
         )
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Does nothing. `HoldSweeper` releases the changelog hold, and the next run or prune handles the files."""
+        """Does nothing when the job is cancelled.
+
+        `HoldSweeper` releases the changelog hold, and the next run or prune handles the files.
+        """
 
     async def _start_incremental(
         self, job: RunningJob, policy: Policy, track: PolicyCursor, repository: Repository

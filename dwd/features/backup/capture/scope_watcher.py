@@ -1,4 +1,7 @@
-"""Watches the control state of one scope, and remembers deleted buckets while their changes need their keys."""
+"""Tracks the control state, such as buckets and users, that a backup covers.
+
+Deleted buckets are remembered for as long as their encryption keys are needed to back up their changes.
+"""
 
 from __future__ import annotations
 
@@ -75,15 +78,19 @@ class ScopeWatcher:
             self._rows, self._deleted = {bucket.name: {bucket.created: row} for bucket, row in known if row}, 0
 
     def named_key(self, name: str) -> NamedKeyRow | None:
-        """Returns a key as enabled, so that its objects are backed up. The control state records its real status."""
+        """Returns the named encryption key, always marked as enabled, so that objects under a disabled key are backed
+        up too.
+
+        The saved control state records the key's real status.
+        """
         row = self._dr.meta.view.named_key(name)
         return row and replace(row, standing=Standing.ENABLED)
 
     def decrypt_row(self, image: VersionImage, content: Content) -> tuple[Content, bytes | None] | None:
-        """Removes the cluster's encryption from the data key and the inline bytes.
+        """Removes the cluster's encryption from the data key and the inline bytes. Returns None if the row is damaged.
 
-        Returns None if the row is damaged. Raises Conflict HISTORY_LOST for a change whose bucket left no key, so that
-        a run takes a new base. While archiving, that counts as damage: a gap would affect all other buckets.
+        Raises Conflict HISTORY_LOST if the change's bucket was deleted and its key is gone, so that the run takes a new
+        base backup. While archiving, returns None instead, because a gap in the archive would affect all other buckets.
         """
         deleted_rows = self._deleted_keys.rows(image.bucket, image.stamp) if image.stamp else ()
         for row in chain(deleted_rows, self._rows.get(image.bucket, {}).values()):

@@ -33,7 +33,7 @@ from dwd.runtime.observability.metrics import Audience, gauge
 from dwd.runtime.worker import Progress
 
 CONTINUOUS_RPO_SECONDS = 60
-"""The objective of a continuous policy that names none."""
+"""The default recovery point objective (RPO) of a continuous policy."""
 OVERDUE_MS = 3_600_000
 UNSCHEDULED_MS_MAX = 7 * 86_400_000
 JOBS_LOOKED_AT = 100
@@ -132,7 +132,10 @@ def _find_alarms(status: Status, now_unix_ms: int) -> Iterator[str]:
 
 
 class BackupWatch:
-    """A worker on the control group's leader. It updates the gauges, and timestamps unsaved control changes."""
+    """A worker that updates the backup gauges, on the control group's leader.
+
+    It also records when the control state first differs from its backup.
+    """
 
     name = "backup.watch"
     idle_seconds = 10.0

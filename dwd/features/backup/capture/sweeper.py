@@ -23,7 +23,10 @@ from dwd.runtime.worker import Progress
 
 
 class HoldSweeper:
-    """A worker on the control group's leader. It deletes a removed policy's cursor last, so a crash leaks no hold."""
+    """A worker that releases unused changelog holds, on the control group's leader.
+
+    It deletes a removed policy's cursor only after releasing the policy's holds, so a crash leaks no hold.
+    """
 
     name = "backup.holds"
     idle_seconds = 10.0

@@ -1,4 +1,7 @@
-"""Builds the tree of a backup from a scan or the last backup, then applies the changes up to the cut (its timestamp).
+"""Builds a backup's tree, which lists every object version in the backup.
+
+The tree starts from a scan or from the last backup. Changes are then applied up to the backup's timestamp, called the
+cut.
 
 The scan is not atomic. Every change made during the scan is in the changelog, which is applied on top of it.
 """
@@ -41,12 +44,15 @@ REPACKED_AT_ONCE_MAX = 8
 DEAD_BYTES_MIN = 256 * KIB
 """A pack with fewer unused bytes is not repacked."""
 MOVED_BYTES_MAX = 4 * GIB
-"""The approximate limit on what one run moves. The emptiest packs come first."""
+"""The approximate limit on the bytes that one run repacks. The emptiest packs are repacked first."""
 
 
 @frozen
 class Cursor:
-    """The progress of a run. `tree` contains all the work that the other fields mark as done."""
+    """The checkpoint from which a backup run resumes.
+
+    `tree` is the path of the saved tree, which contains all the work that the other fields mark as done.
+    """
 
     source: Source
     hold: str

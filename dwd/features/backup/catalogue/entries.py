@@ -1,6 +1,6 @@
 """Defines the backup records, and where the control group stores each kind.
 
-The repository itself says what can be restored. These records say what the cluster wrote, which reveals a loss.
+The repository itself says what can be restored. Comparing it with these records reveals lost backups.
 """
 
 from __future__ import annotations
@@ -116,7 +116,10 @@ def policies(dr: DrContext) -> Records[Policy]:
 
 
 def runs(dr: DrContext, repo: str) -> Records[Run]:
-    """Returns the runs into a repository, named `zero_padded_name(run.backup)`. A prune trims them."""
+    """Returns the records of a repository's completed backups.
+
+    Each record is named `zero_padded_name(run.backup)`. Pruning removes old records.
+    """
     return dr.records(f"backup.run/{repo}", Run)
 
 
@@ -126,7 +129,10 @@ async def read_manifest_digests(dr: DrContext, repo: str) -> dict[int, str]:
 
 
 def gaps(dr: DrContext, repo: str) -> Records[Gap]:
-    """Returns the gaps of a repository, named "POLICY/" and `zero_padded_name(gap.since)`. A prune trims them."""
+    """Returns the records of the gaps in a repository's archives.
+
+    Each record's name is "POLICY/" followed by `zero_padded_name(gap.since)`. Pruning removes old records.
+    """
     return dr.records(f"backup.gap/{repo}", Gap)
 
 
