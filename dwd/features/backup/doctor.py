@@ -19,7 +19,7 @@ COPY_SOURCE = "metadata_copy"
 
 @frozen
 class Backup:
-    """A policy. An empty `bucket` stands for the whole cluster."""
+    """A summary of one backup policy for the doctor checks. An empty `bucket` stands for the whole cluster."""
 
     name: str
     bucket: str = ""

@@ -165,7 +165,10 @@ class RepositoryHandler(Handler[RepositoryEntry]):
         return await self._inspect(wanted, identity) if self.may_call("Repositories/AddRepository") else wanted
 
     async def _inspect(self, entry: RepositoryEntry, key: Identity | bytes | None) -> RepositoryEntry:
-        """Fills in the entry from its target. Without a key, checks that a repository can be created there."""
+        """Returns the entry with the recipients and lock period that the existing repository has.
+
+        If `key` is None, only checks that a new repository can be created at the entry's location.
+        """
         with attribute_errors_to("location"):
             remote, bucket_name, prefix = parse_location(entry.location)
         if remote:

@@ -182,7 +182,11 @@ Records written after a recovery are newer than the lost records, unless a clock
 
 
 class ArchivedRecords(Protocol):
-    """Reads archived records. `FullLog` implements it."""
+    """Reads archived audit records. `FullLog` implements it.
+
+    `first` returns the sequence number of the oldest unexpired record. `sealed` reads archived records by sequence
+    number.
+    """
 
     async def first(self) -> int: ...
 

@@ -7,8 +7,8 @@ takes the exclusive lock with `acquire_exclusive`, and releases it with `release
 Invariants:
 * the exclusive lock is granted only while no other job or lease has a claim, and blocks new claims;
 * `generation` rises with each exclusive lock. Index data read under another generation must be read again;
-* a lease holder calls `protect_segment` before it writes a segment that names packs. Prunes keep those even after the
-  lease.
+* a lease holder calls `protect_segment` before it writes a segment that references packs. Prunes keep those packs
+  even after the lease ends.
 """
 
 from __future__ import annotations
@@ -72,7 +72,10 @@ class RepoLock:
     shipped: Mapping[str, int] = field(default_factory=dict)
     """The last stamp written to each of the newest archives, by folder. It reveals a truncated archive."""
     waiting: Mapping[JobId, tuple[str, ...]] = field(default_factory=dict)
-    """The runs that released their claim for a prune, each with the tree and control state that it resumes from."""
+    """The backup jobs that released their claim to let a prune run.
+
+    Each job maps to the paths of the tree and the control state from which it will resume.
+    """
     owed: Withdrawal | None = None
     """The removal markers that a prune still has to write, because the target had no space for them."""
     pending: tuple[PendingSegment, ...] = ()
@@ -80,7 +83,11 @@ class RepoLock:
 
 @dataclass(slots=True)
 class RepoLease:
-    """A temporary shared claim. What its holder adds to `shipped` is recorded on release."""
+    """A temporary shared claim on a repository.
+
+    The holder adds the timestamps that it has archived to `shipped`. They are saved in the lock when the lease is
+    released.
+    """
 
     generation: int
     visitor: str
@@ -108,7 +115,7 @@ def evicted_ends(dr: DrContext, repo: str) -> Records[ArchiveEnd]:
 
 
 async def read_archive_stamps(dr: DrContext, repo: str) -> dict[str, int]:
-    """Returns the stamps that archives are known to have reached, by their folders."""
+    """Maps each archive's folder to the latest timestamp that the archive is known to have reached."""
     shipped, ends = (await read_claims(dr, repo)).shipped, evicted_ends(dr, repo).each()
     return _merge_highest(
         shipped, {hold_folder(record.name, record.value.hold): record.value.stamp async for record in ends}
@@ -142,10 +149,11 @@ async def release_shared(dr: DrContext, repo: str, job: RunningJob, files: tuple
 
 @asynccontextmanager
 async def repo_lease(dr: DrContext, repo: str, visitor: str) -> AsyncIterator[RepoLease]:
-    """Claims a repository for one piece of work, and renews the lease meanwhile.
+    """Holds a shared claim on a repository while the context is open, and keeps renewing it.
 
-    Raises Busy during an exclusive lock, and on exit if the lease expired and such a lock was taken meanwhile. The work
-    must then be repeated, so its source may be trimmed only after this block.
+    Raises Busy on entry if the repository is locked exclusively. Also raises Busy on exit if the lease expired and an
+    exclusive lock was taken meanwhile. The work must then be repeated, so trim its source data only after the context
+    has exited.
     """
 
     def acquire(lock: RepoLock) -> RepoLock:
@@ -264,9 +272,10 @@ def _merge_highest(some: Mapping[str, int], others: Mapping[str, int]) -> dict[s
 
 
 async def _evict_stamps(dr: DrContext, repo: str, known: Mapping[str, int], added: Mapping[str, int]) -> dict[str, int]:
-    """Returns the stamps to drop from the lock.
+    """Returns the archive timestamps to drop from the lock's record, so that at most ARCHIVES_MAX remain.
 
-    The stamp of a policy's newest archive moves to its own record, because no manifest has it.
+    A dropped timestamp of a policy's newest archive is first saved in a separate record, because no manifest contains
+    it.
     """
     highest = _merge_highest(known, added)
     newest = set({folder.split("/")[1]: folder for folder in highest}.values())

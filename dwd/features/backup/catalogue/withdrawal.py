@@ -22,7 +22,10 @@ from dwd.features.backup.repository.repository import Repository
 async def write_removal_markers(
     repository: Repository, what: Withdrawal, tick: Callable[[], Awaitable[None]] | None = None
 ) -> None:
-    """Writes `ended/N`, the stubs and the packs' deletion marks. It is idempotent, and `tick` may raise to stop it."""
+    """Writes the files that mark archives as ended (`ended/N`), backups as removed (stubs) and packs as unusable.
+
+    The call is idempotent. `tick` is called between backups, and may raise to abort the work.
+    """
     for number in what.end:
         if tick:
             await tick()

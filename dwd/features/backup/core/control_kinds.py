@@ -1,4 +1,4 @@
-"""Defines the record kind under which restored records stay paused."""
+"""Defines the record kind that holds restored records until they are activated."""
 
 PAUSED = "restore.paused"
-"""A paused record is kept under this kind, followed by its own path."""
+"""The record kind of a restored record that is not active yet. The record's original path follows this prefix."""

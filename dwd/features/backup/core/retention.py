@@ -1,8 +1,8 @@
-"""Says how long the backups of a policy are kept, and which of them its rules keep.
+"""Defines the retention rules of a backup policy, and selects the backups that they keep.
 
 Invariants:
 * the newest backup is kept with its archive, because the next run builds on both;
-* rules count only periods that have a backup, so a pause in backups expires none of those that they keep.
+* rules count only periods that have a backup, so a pause in backups does not make old backups expire.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ from dwd.base.units import DAY_MS
 
 @frozen
 class Retention:
-    """Keeps the `last` backups, and the newest of each day, week, month and year, up to the given counts.
+    """The rules that decide which backups to keep. If every count is 0, all backups are kept.
 
-    Only periods that have a backup count.
+    `last` keeps that many of the newest backups. `daily`, `weekly`, `monthly` and `yearly` keep the newest backup in
+    that many periods. Only periods that have a backup count, and days begin at midnight in `zone`.
 
-    Every moment of the last `point_in_time_days` stays restorable too. Where all are 0, everything is kept.
-    Days begin at midnight in `zone`.
+    Every moment of the last `point_in_time_days` days also stays restorable.
     """
 
     last: int = 0
@@ -40,7 +40,11 @@ class Retention:
 
 @frozen
 class RetentionPlan:
-    """`reasons` lists every backup that is kept. Those in `bases` also keep the archive that follows them."""
+    """The backups that the retention rules keep.
+
+    `reasons` maps each kept backup's number to the rules that keep it. Backups in `bases` also keep the changes
+    archived after them.
+    """
 
     reasons: Mapping[int, tuple[str, ...]]
     bases: frozenset[int]

@@ -12,7 +12,7 @@ from dwd.base.ids import Stamp
 from dwd.meta.core.shard.replication.rows import Content
 
 UNSAVED_NAMES_MAX = 3
-"""The most unsaved versions that a message lists. The log lists all of them."""
+"""The maximum number of versions that a message names as backed up without data. The log lists all of them."""
 
 
 @frozen

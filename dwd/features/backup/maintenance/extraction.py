@@ -1,7 +1,7 @@
-"""Writes the objects of a backup as plain files, without a cluster. It blocks, so no daemon may use it.
+"""Extracts the objects of a backup to plain files, without a cluster. The daemon must not use this blocking code.
 
-An object becomes BUCKET/KEY. Where its key is no safe path, or that path is taken, it becomes `_keys/DIGEST`, and
-`_keys/DIGEST.key` holds its name.
+An object is written to BUCKET/KEY. If that path is unsafe or already taken, the object is written to `_keys/DIGEST`,
+and its name to `_keys/DIGEST.key`.
 
 Invariant: the directory begins empty and gets no symbolic link, so a path without ".." cannot lead out of it.
 """
@@ -46,7 +46,10 @@ async def current_objects(view: View, scope: Scope) -> AsyncIterator[SavedVersio
 
 
 async def read_plaintext(view: View, version: SavedVersion) -> AsyncIterator[Buffer]:
-    """Yields the bytes that the client wrote. Raises Corrupt, and PermissionDenied for a customer's key."""
+    """Yields a version's decrypted and decompressed data.
+
+    Raises Corrupt, or PermissionDenied if the data is encrypted with a customer-provided key (SSE-C).
+    """
     if version.lacks_data:
         raise Corrupt("backup.incomplete", "its data was unreadable at backup time", hint="try another backup")
     sealing = decode_key_envelope(version.content.sealing)

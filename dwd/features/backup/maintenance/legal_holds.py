@@ -1,6 +1,6 @@
 """Manages legal holds on backups. They are stored in the repository, so they survive a takeover.
 
-holds/NUMBER   sealed: the reason, as text
+holds/NUMBER   an encrypted file that contains the reason, as text
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ async def set_legal_hold(dr: DrContext, repo: str, backup: str, reason: str | No
 
 
 async def catch_up_locks(dr: DrContext, repo: str, repository: Repository) -> None:
-    """Starts the jobs for holds and releases that the target has not confirmed in full."""
+    """Starts a `backup.lock` job for each legal hold or release that is not yet fully applied to the target."""
     held, locked = await list_backup_numbers(repository, "holds/"), await list_backup_numbers(repository, "locks/")
     confirmed = {int(record.name) async for record in target_locks(dr, repo).each()}
     for number in sorted((held | locked) - (held & locked & confirmed)):

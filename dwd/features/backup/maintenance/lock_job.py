@@ -1,9 +1,9 @@
 """The job backup.lock: makes the target's object lock agree with the legal hold on one backup.
 
-locks/NUMBER   sealed: the path of the configuration that is held with the backup
+locks/NUMBER   an encrypted file with the path of the configuration that is locked with the backup
 
 Invariants:
-* that file exists while the target may hold any file for the backup, and no prune removes the backup meanwhile;
+* `locks/NUMBER` exists while any of the backup's files may be locked, and no prune removes the backup meanwhile;
 * the jobs of one repository work one after the other, because backups share files.
 """
 
