@@ -145,7 +145,10 @@ class PruneKind:
                 await gaps(dr, name).remove(gap.name, fence=job.fence)
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Does nothing. The next prune deletes the files marked for removal, and the lock ends with the job."""
+        """Does nothing when the job is cancelled.
+
+        The next prune deletes the files marked for removal, and the repository lock ends with the job.
+        """
 
     async def _warn_if_unverified(self, name: str, chain: Chain) -> tuple[str, ...]:
         """Returns a warning if the content of some backup has not been verified."""
@@ -163,7 +166,10 @@ class PruneKind:
         await verify_results(self._dr, job.arguments["repo"]).put(PRUNE, verdict, fence=job.fence)
 
     async def _mark(self, job: RunningJob, repository: Repository, scan: RepoScan) -> PrunePlan:
-        """Marks the files to keep, honoring legal holds and longer retention set since the plan."""
+        """Marks the files to keep, and returns the part of the plan that still applies.
+
+        Backups are spared if a legal hold or a longer retention was set after the plan was made.
+        """
         dr, name = self._dr, job.arguments["repo"]
         chain = await scan.read_manifests(await read_manifest_digests(dr, name))
         current, _ = await plan_prune(dr, name, repository, chain, _parse_forget(job.arguments))
@@ -189,7 +195,10 @@ class PruneKind:
     async def _retire_backups(
         self, job: RunningJob, repository: Repository, scan: RepoScan, pruning: PrunePlan
     ) -> None:
-        """Writes the removal markers. If the target is too full even without its reserve, deletes files first."""
+        """Writes the removal markers.
+
+        If the target is full, deletes the file that reserves space and the unused files to make room.
+        """
         dr, name = self._dr, job.arguments["repo"]
         await repository.check_owner(dr.cluster)
         what = Withdrawal(remove=pruning.remove, end=pruning.end)

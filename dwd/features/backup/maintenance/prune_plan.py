@@ -26,7 +26,10 @@ LEGAL_HOLD, OBJECT_LOCK = "legal hold", "object lock"
 
 @frozen
 class PrunePlan:
-    """The numbers of the backups to remove, and of those that are kept but lose their archive."""
+    """What a prune will do, by backup number.
+
+    The backups in `remove` are removed. The backups in `end` are kept, but lose the changes archived after them.
+    """
 
     remove: tuple[int, ...]
     end: tuple[int, ...]
@@ -43,7 +46,7 @@ async def plan_prune(
 ) -> tuple[PrunePlan, list[str]]:
     """Returns the prune plan and its description. All backups of an unknown policy are kept.
 
-    `forget` lists backups to remove regardless of retention. Raises NotFound or SafetyRefused for those.
+    `forget` lists backups to remove regardless of retention. Raises NotFound or SafetyRefused if one cannot be removed.
     """
     now = dr.clock.unix_ms()
     rules = {record.name: record.value.retention async for record in policies(dr).each() if record.value.repo == name}

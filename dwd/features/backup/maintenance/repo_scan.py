@@ -47,7 +47,7 @@ _SCHEMA = "CREATE TABLE files (path TEXT PRIMARY KEY, first TEXT, last TEXT, siz
 
 @frozen
 class ScannedFile:
-    """A file. `users` names the first and the last backup that need it."""
+    """A file found by a repository scan. `users` names the first and the last backup that need it."""
 
     path: str
     size: int
@@ -92,9 +92,12 @@ async def process_in_batches(items: Sequence[A], act: Callable[[A], Awaitable[No
 
 
 class RepoScan:
-    """One scan, with its table in a scratch file. `findings` has a line for each faulty file, keyed by path.
+    """One scan of a repository, which tracks files in a temporary database.
 
-    Call `mark` before `list_target`: a file is referenced only once durable, so writers cause no false finding.
+    `findings` maps the path of each missing or damaged file to a message.
+
+    Call `mark` before `list_target`. A file is referenced only once it is durable, so in that order concurrent writers
+    cause no false finding.
     """
 
     def __init__(self, repository: Repository, tick: Tick = ignore_tick) -> None:
@@ -176,7 +179,10 @@ class RepoScan:
             await self._run(statement, ((needed, "an unfinished backup") for needed in paths))
 
     async def list_archive(self) -> None:
-        """Does the slowest part of `list_target` in advance. Files archived later never count as unused."""
+        """Lists the `archive/` folder in advance, because it is the slowest part of `list_target`.
+
+        Files that are archived after this call never count as unused.
+        """
         await self._list_folder("archive/")
         self._archive_listed = True
 
@@ -215,7 +221,7 @@ class RepoScan:
         return self._select_files("first IS NULL")
 
     async def count_files(self, *, needed: bool) -> tuple[int, int]:
-        """Returns the number and the bytes of the needed files, or of the others."""
+        """Returns the count and total bytes of the needed files, or of the unused files if `needed` is false."""
         rows = await self._run("SELECT count(size), total(size) FROM files WHERE (first NOT NULL) = ?", [(needed,)])
         return rows[0][0], int(rows[0][1])
 
@@ -257,7 +263,9 @@ class RepoScan:
             self._walked.add(base.number)
 
     async def _mark_rest(self, bases: Sequence[Manifest]) -> None:
-        """Marks the control entries, and the segments that overlap others or follow a gap."""
+        """Marks an archive's remaining files as needed: control state snapshots, and segments that overlap or follow a
+        gap.
+        """
         oldest = bases[0]
         archive, seen = (oldest.policy, oldest.hold), oldest.cut
         starts = {shard_folder(*archive, head.shard): head.position for base in bases[::-1] for head in base.positions}

@@ -24,7 +24,7 @@ PRUNE = "prune"
 WORKS = (*(depth.value for depth in Depth), PRUNE)
 DEFAULT_SCHEDULES = {"catalogue": "30 4 * * *", "content": "30 5 * * 0", PRUNE: "30 3 * * *"}
 CONTENT_MS_MAX = 30 * 86_400_000
-"""Every pack must be verified within this time."""
+"""The longest time allowed between content verifications, which read every pack."""
 UNPRUNED_MS_MAX = 30 * 86_400_000
 """Without a prune schedule, a manual prune becomes overdue after this time."""
 
@@ -78,7 +78,7 @@ async def schedule_maintenance(dr: DrContext, repo: str, work: str, cron: str, *
 
 
 async def read_maintenance_status(dr: DrContext, repo: Kept[Repo]) -> list[MaintenanceStatus]:
-    """Returns a status for each of WORKS. Scheduled work is overdue once it has missed two runs."""
+    """Returns the status of each maintenance task in WORKS. A scheduled task is overdue once it has missed two runs."""
     last = {record.name: record.value async for record in verify_results(dr, repo.name).each()}
     statuses = []
     for work in WORKS:

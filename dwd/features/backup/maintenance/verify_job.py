@@ -1,6 +1,8 @@
-"""The job backup.verify: checks the catalogue of a repository, and at the depth `content` every byte too.
+"""The job backup.verify: checks that a repository has every file that its backups need.
 
-A damaged file gets a marker. The next run then stores its data anew instead of building on it.
+At the depth `content`, the job also reads and verifies every byte.
+
+A damaged file gets a marker. The next backup then stores its data anew instead of building on it.
 """
 
 from __future__ import annotations
@@ -39,7 +41,7 @@ TIMEOUTS = {"catalogue": "12h", "content": "30d"}
 
 @frozen
 class Cursor:
-    """How far the content was read, and what was wrong with it."""
+    """The checkpoint of a verification: the last file that was read, and the damage found so far."""
 
     started_unix_ms: int
     after: str = ""
@@ -87,7 +89,7 @@ class BackupVerifyKind:
         job.conclude(Outcome.SUCCESSFUL + (f": {last.value.summary}" if last and last.value.job == job.id else ""))
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Leaves the last verdict as it is."""
+        """Does nothing when the job is cancelled, so the result of the previous verification stays."""
 
 
 class _Verification:

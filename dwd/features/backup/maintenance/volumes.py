@@ -5,7 +5,7 @@
                 INVENTORY.sig     Ed25519 signature of ("INVENTORY.json", 0x00, "DWDB", format u16, the inventory)
                 config/, packs/   and so on, as in the repository; every volume has the newest configuration
 
-Invariant: an import writes the configuration last. So its destination is no repository until all volumes are in.
+Invariant: an import writes the configuration last. Until all volumes are in, the destination cannot be opened.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from dwd.features.backup.repository.targets.port import Target
 INVENTORY, SIGNATURE, LABEL = "INVENTORY.json", "INVENTORY.sig", "LABEL.txt"
 FILES_MAX = 200_000
 FILE_OVERHEAD_BYTES = 5 * KIB
-"""This allows for a file's last block on the medium, and for its line in the inventory."""
+"""The space reserved for each file beyond its size. It covers the last disk block and the line in the inventory."""
 VOLUME_OVERHEAD_BYTES = 128 * KIB
 
 
@@ -44,7 +44,7 @@ class Item:
 
 @frozen
 class Inventory:
-    """Describes one of the `volumes` of an export."""
+    """Lists the files in one volume of an export. `volume` is its number, and `volumes` is the total count."""
 
     export: str
     fingerprint: str

@@ -1,4 +1,4 @@
-"""Follows the archive's segments, starting from a manifest."""
+"""Reads the changes that were archived after a backup. They are stored in files called segments."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ FOR_EVER = Stamp((1 << 63) - 1)
 
 
 class SegmentWalk:
-    """Walks one shard's segments by their names.
+    """Iterates over one shard's archive segments in order, using only their file names.
 
     Afterwards, `covered` is the stamp up to which no change is missing. If the walk ended early although later segments
     exist, `hole` names the missing segment.
@@ -40,7 +40,10 @@ class SegmentWalk:
         self._position = start.position
 
     async def segments(self, until: Stamp = FOR_EVER) -> AsyncIterator[Segment]:
-        """Yields the segments with new changes, and the one whose watermark establishes `covered`."""
+        """Yields each segment that adds changes, until `covered` reaches `until`.
+
+        Also yields the segment that advanced `covered` last, even if it adds no changes.
+        """
         furthest = None
         async for path in self._list_paths():
             segment = parse_archive_path(path)
@@ -61,7 +64,7 @@ class SegmentWalk:
             yield furthest
 
     async def _list_paths(self) -> AsyncIterator[str]:
-        """Lists segment paths, and lists again from any hole.
+        """Yields the segment paths. If a segment seems to be missing, lists the folder again from that point.
 
         If two files arrive during a listing, it may show only the later one.
         """
