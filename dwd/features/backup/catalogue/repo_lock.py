@@ -70,7 +70,7 @@ class RepoLock:
     visitors: Mapping[str, int] = field(default_factory=dict)
     closed_by: JobId | None = None
     shipped: Mapping[str, int] = field(default_factory=dict)
-    """The last stamp written to each of the newest archives, by folder. It reveals a truncated archive."""
+    """Maps each recent archive's folder to the last timestamp written there, to detect truncation."""
     waiting: Mapping[JobId, tuple[str, ...]] = field(default_factory=dict)
     """The backup jobs that released their claim to let a prune run.
 

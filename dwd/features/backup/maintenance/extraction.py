@@ -31,7 +31,7 @@ DEPTH_MAX = 100
 
 
 async def current_objects(view: View, scope: Scope) -> AsyncIterator[SavedVersion]:
-    """Yields what a listing showed: the newest version of each key, unless that is a delete marker."""
+    """Yields the current objects: the newest version of each key, unless that version is a delete marker."""
     newest = None
     async for version in view.versions(scope):
         if newest is not None and (newest.name.bucket, newest.name.key) != (version.name.bucket, version.name.key):

@@ -83,7 +83,7 @@ class LockKind:
         )
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Does nothing. The next verification or prune starts a job for the remaining files."""
+        """Does nothing on cancellation. The next verification or prune starts a job for the remaining files."""
 
 
 async def _lock_files(job: RunningJob, repository: Repository, number: int) -> TargetLock:

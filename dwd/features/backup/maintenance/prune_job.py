@@ -316,7 +316,7 @@ async def _delete_unused_files(job: RunningJob, repository: Repository, scan: Re
 
 
 async def _require_held_readable(repository: Repository) -> None:
-    """Raises Corrupt, even under force, if nobody can tell which files a backup under legal hold needs."""
+    """Checks that each backup under legal hold has a readable file list. Raises Corrupt, even with --force."""
     reader = Reader(repository)
     async for hold in repository.target.files("holds/"):
         with suppress(NotFound):

@@ -196,7 +196,7 @@ class RepoScan:
             self._record_finding(error, file.describe_damage(error))
 
     async def recheck_damaged_files(self) -> None:
-        """Records the needed files that a content verification found damaged, unless they have been rewritten."""
+        """Rereads the needed files that were marked as unusable, and reports those that are still damaged."""
         async for file in self.marked_files():
             await self.check(file)
 

@@ -1,4 +1,4 @@
-"""Gathers blobs into packs.
+"""Combines blobs, the data of blocks, into larger files called packs, and uploads them.
 
 The task that finds a pack full uploads it, while the other tasks fill the next one. So no upload outlives its caller.
 
@@ -90,7 +90,10 @@ class BlobWriter:
                 await (self._upload_ended.wait() if pack.is_uploading else self._upload_next())
 
     async def packs_of(self, blobs: set[bytes]) -> tuple[str, ...]:
-        """Returns packs that hold all these flushed blobs. Raises Conflict repository.blob_lacking."""
+        """Returns the paths of the packs that contain these blobs, which must already be flushed.
+
+        Raises Conflict repository.blob_lacking if a blob is in no pack.
+        """
         return tuple(await self.bytes_by_pack(blobs))
 
     async def bytes_by_pack(self, blobs: set[bytes]) -> dict[str, int]:

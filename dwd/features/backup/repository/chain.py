@@ -1,11 +1,14 @@
-"""The manifests of a repository. They are numbered without holes, and each holds the digest of the one before it.
+"""Reads and writes the chain of manifests, one for each backup in a repository.
+
+Manifests are numbered consecutively, and each contains the digest of its predecessor. A pruned manifest is replaced by
+a small placeholder, called a stub.
 
 Invariant: every number up to the newest has a manifest or a stub. Where both exist, the stub counts.
 Hazard: the loss of the newest manifests leaves a valid chain. Only a record kept elsewhere shows it.
 
 End markers say how far each policy's archive was written, so that truncation is detectable without the cluster.
 
-    reached/POLICY/HOLD-STAMP   sealed and empty; the highest of a policy counts
+    reached/POLICY/HOLD-STAMP   an empty encrypted file; only a policy's highest marker is used
 
 Invariant: a marker is written after its segments. Read it before them, so that a writer causes no false finding.
 """
@@ -29,7 +32,7 @@ from dwd.features.backup.repository.repository import Repository
 
 TRIES_MAX = 32
 HOLE_NUMBERS_MAX = 1000
-"""The most manifests reported from one run of missing numbers."""
+"""The maximum number of missing manifests to report for one gap in the numbering."""
 LINK_BYTES_MAX = 1 << 20
 REACHED = "reached/"
 _MARKER = re.compile(REACHED + r"([^/]+)/([0-9a-f]{16})-([0-9a-f]{16})")
@@ -142,7 +145,11 @@ async def _put(repository: Repository, link: Manifest | Stub) -> bool:
 
 
 async def _find_paths(repository: Repository, newest: int) -> tuple[dict[int, str], list[DwError]]:
-    """Returns the path for each number. It probes numbers that the listing omits, and those after its end."""
+    """Maps each backup number to the path of its manifest or stub.
+
+    Numbers that the listing omits, and numbers after its end, are probed directly. Also returns an error for each file
+    that exists but is not listed.
+    """
     paths, hidden = await _list_paths(repository), []
     numbers = sorted({0, *paths, max([newest, *paths]) + 1})
     for low, high in pairwise(numbers):
@@ -172,7 +179,10 @@ async def _probe_number(repository: Repository, number: int) -> str:
 
 
 async def mark_end(repository: Repository, policy: str, end: ArchiveEnd, former: ArchiveEnd | None) -> None:
-    """Replaces the writer's previous end marker, which stays if the target is full or refuses deletion."""
+    """Writes a marker that records where the archive ends, and deletes the previous marker, `former`.
+
+    The previous marker stays if the target is full or refuses deletion.
+    """
     with suppress(NoSpace, PermissionDenied, StorageFailed):  # a directory raises StorageFailed
         _ = await repository.store(_marker_path(policy, end), b"")
         if former and former.stamp < end.stamp:
@@ -191,7 +201,7 @@ async def read_end_markers(repository: Repository) -> dict[str, ArchiveEnd]:
 
 
 async def sweep_markers(repository: Repository) -> None:
-    """Deletes the markers that earlier writers have left."""
+    """Deletes each policy's outdated end markers, which earlier writers left behind."""
     with suppress(PermissionDenied, StorageFailed):
         for policy, end in (await read_end_markers(repository)).items():
             async for file in repository.target.files(f"{REACHED}{policy}/"):

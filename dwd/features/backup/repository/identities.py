@@ -1,4 +1,4 @@
-"""Identities, which open repositories, and recipients, which are their public halves.
+"""Handles the key pairs that open repositories. An identity is a private key, and a recipient is its public key.
 
 Both are written as a prefix, 32 bytes of X25519 key and 4 bytes of its SHA-256, in hex.
 

@@ -2,7 +2,7 @@
 
 `config/` and `stubs/` are always needed. `chain.read_chain` checks the manifests, `chain.replace_with_stub` prunes one,
 and `archive.find_archive_end` finds holes among the segments.
-Writers leave pages, trees and packs that nothing names: that is no damage.
+Writers may leave unreferenced pages, trees and packs behind. Such files do not count as damage.
 """
 
 from __future__ import annotations

@@ -127,10 +127,13 @@ class Reader:
         )
 
     async def view_at(self, stamp: Stamp | None = None, *, policy: str = "", scope: Scope | None = None) -> View:
-        """Returns the state at a stamp, or the latest one. Only backups that hold all of `scope` are considered.
+        """Opens a view of the state at `stamp`, or of the latest state. Raises as `view` does.
 
-        Without a scope, a backup of the whole cluster is preferred. Users give times in milliseconds, so the last
-        stamp of a millisecond also finds a window that ends within it. Raises as `view` does.
+        Only backups that cover all of `scope` are considered. Without a scope, a backup of the whole cluster is
+        preferred.
+
+        Users give times in milliseconds. If `stamp` is the last stamp of a millisecond, an archive that ends within
+        that millisecond therefore also matches.
         """
         if stamp is None:
             return await self.view(*await self.latest(policy=policy, scope=scope))

@@ -134,7 +134,11 @@ class Repository:
         await self._write_next_config(replace(config, recipients=(*others, added)))
 
     async def remove_recipient(self, recipient: str) -> None:
-        """Takes a recipient off the list. This revokes nothing: the key stays, and older generations still wrap it."""
+        """Removes a recipient from the configuration.
+
+        This does not revoke access: the repository's key is unchanged, and older configurations still wrap it for that
+        recipient.
+        """
         config = await self.reload()
         others = tuple(entry for entry in config.recipients if entry.recipient != recipient)
         if others == config.recipients:
@@ -225,8 +229,8 @@ def _make_not_empty_error() -> AlreadyExists:
 async def open_repository(target: Target, key: Identity | bytes, *, scratch: Path, fingerprint: str = "") -> Repository:
     """Opens a repository with an identity or with its secret. Raises NotFound, PermissionDenied, Corrupt.
 
-    Whoever can write the target can put another repository there for the same recipients. A `fingerprint`, a pin in
-    the identity, or opening by the secret shows that.
+    Anyone who can write to the target can substitute another repository with the same recipients. To detect this, pass
+    a `fingerprint`, pin a fingerprint in the identity, or open with the secret.
     """
     config = await read_config(target)
     actual, pins = fingerprint_of(config.public), key.pins if isinstance(key, Identity) else ()
@@ -293,9 +297,11 @@ async def _put_config(target: Target, key: RepositoryKey, config: Config) -> boo
 
 
 class Index:
-    """Maps blobs to their packs, in a scratch file. It only caches the packs' own tables, so writers need not agree.
+    """Maps blobs to their packs, in a temporary database.
 
-    Hazard: it may name a pack that was pruned since. Whoever relies on a pack asks the target.
+    The index only caches the packs' own tables, so writers need not keep their indexes in sync.
+
+    Hazard: it may list a pack that has since been pruned. Check the target before relying on a pack.
     """
 
     def __init__(self, target: Target, key: RepositoryKey, scratch: Path) -> None:

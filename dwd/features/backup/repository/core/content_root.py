@@ -1,4 +1,4 @@
-"""A digest of a set of versions that any cluster can compute again from what it holds.
+"""Computes the content root: a digest of a set of object versions that any cluster can recompute from its own data.
 
 It is the sum of the versions' SHA-256 digests, modulo 2**256. So order does not matter, and a job can keep a partial
 sum in its cursor. It leaves out what a restore changes: names of blobs, wrapped keys, and headers.

@@ -1,4 +1,4 @@
-"""The key of a repository, and the envelopes that it makes.
+"""Encrypts and signs repository files with the repository's key, in these formats:
 
     box     salt[16] | AES-256-GCM(HMAC(sealing key, salt), nonce 0, context) | tag[16]
     sealed  "DWDB" | format u16 | box of one zstd frame, with the path as context
@@ -78,7 +78,10 @@ def verify_signed_file(public: bytes, path: str, stored: bytes) -> bytes:
 
 
 def body_of(path: str, stored: bytes) -> memoryview:
-    """Returns what follows the magic and the format. Raises Corrupt, VersionRefused."""
+    """Checks a file's magic number and format version, and returns the bytes after them.
+
+    Raises Corrupt or VersionRefused.
+    """
     if stored.startswith(HEAD):
         return memoryview(stored)[len(HEAD) :]
     version = int.from_bytes(stored[len(MAGIC) : len(HEAD)])

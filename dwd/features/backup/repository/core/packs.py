@@ -17,7 +17,7 @@ from dwd.features.backup.repository.core.keys import HEAD, TAG_BYTES, Repository
 from dwd.features.backup.repository.core.rows import join_fields, split_fields
 
 PACK_BYTES = 16 * MIB
-"""A pack is closed once it holds this much. With its last blob and its table it stays below 64 MiB."""
+"""The size at which a pack is closed. Even with its last blob and its table, a pack stays below 64 MiB."""
 BLOB_BYTES_MAX = 40 * MIB
 BLOB_NAME_BYTES_MAX = 255
 BLOBS_MAX = 4096
@@ -44,7 +44,7 @@ def build_pack_header(key: RepositoryKey, boxes: Mapping[bytes, bytes], salt: by
 
 
 def head_bytes(path: str, start: bytes) -> int:
-    """Returns where the first blob begins. Raises Corrupt, VersionRefused."""
+    """Returns the length of a pack's header, given the pack's first bytes. Raises Corrupt or VersionRefused."""
     length = int.from_bytes(body_of(path, start)[:4])
     if length > TABLE_BYTES_MAX:
         raise make_damaged_error(path)

@@ -17,7 +17,7 @@ PAGE_BYTES = 512 * KIB
 
 
 def cut_pages(rows: Sequence[Row], page_bytes: int) -> tuple[list[Sequence[Row]], list[Row]]:
-    """Returns the pages that end at a boundary, and the rows after the last of them."""
+    """Splits sorted rows into pages at content-defined boundaries. Returns the full pages and the leftover rows."""
     pages, start, held = [], 0, 0
     for end, (key, row) in enumerate(rows, 1):
         weight = len(key) + len(row)

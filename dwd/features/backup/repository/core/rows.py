@@ -43,7 +43,7 @@ def split_fields(joined: bytes) -> list[bytes]:
 
 
 def sort_prefix(bucket: str, prefix: str) -> bytes:
-    """Returns what the sort keys of all keys with this prefix begin with."""
+    """Returns the bytes that begin the sort key of every object under this bucket and key prefix."""
     return bucket.encode() + b"\0" + prefix.encode().replace(b"\0", b"\0\xff")
 
 

@@ -26,10 +26,10 @@ _CONTROL = re.compile(f"archive/{_POLICY}/{_NUMBER}/control/{_NUMBER}-{_NUMBER}"
 
 @frozen
 class Segment:
-    """Holds a shard's history after the position `after`, up to and including the position `last`.
+    """An archive file with a shard's changes after position `after`, up to and including position `last`.
 
-    Positions are any numbers that rise along the history. Every change after `last` has a stamp above `watermark`.
-    Segments may overlap. One with `after == last` holds nothing, and only moves the watermark.
+    Positions are any numbers that increase along the changelog. Every change after `last` has a timestamp above
+    `watermark`. Segments may overlap. A segment with `after == last` is empty, and only advances the watermark.
     """
 
     policy: str
@@ -70,7 +70,7 @@ def control_folder(policy: str, hold: int) -> str:
 
 
 def hold_folder(policy: str, hold: int) -> str:
-    """Returns the folder of one archive, which `hold` numbers. Raises InvalidArgument."""
+    """Returns the folder of the policy's archive with the number `hold`. Raises InvalidArgument."""
     if not re.fullmatch(_POLICY, policy):
         raise InvalidArgument(
             "repository.bad_policy", "a policy name can contain only letters, digits, '_', '.' and '-'"

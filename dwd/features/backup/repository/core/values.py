@@ -20,7 +20,10 @@ class Recipient:
 
 @frozen
 class Config:
-    """Says which cluster writes the repository and who opens it. Each change makes the next generation."""
+    """A repository's configuration: which cluster may write to it, and which recipients can decrypt it.
+
+    Each change is stored under the next generation number.
+    """
 
     generation: int
     owner: str
@@ -35,7 +38,10 @@ class Config:
 
 @frozen
 class Page:
-    """Describes a file of rows. `first` and `last` are sort keys. `closed` says that it ends at a boundary."""
+    """Describes a file of sorted rows, whose lowest and highest sort keys are `first` and `last`.
+
+    `closed` means that the page ends at a content-defined boundary, not merely at the last row.
+    """
 
     path: str
     first: bytes
@@ -52,7 +58,7 @@ class Page:
 
 @frozen
 class Tree:
-    """All pages of one state, in order."""
+    """The ordered list of pages that together contain every object version in a backup."""
 
     pages: tuple[Page, ...] = ()
 
@@ -81,7 +87,7 @@ class ShardPosition:
 
 @frozen
 class ArchiveEnd:
-    """Says that the policy's archive under `hold` was written at least up to `stamp`."""
+    """Records that the policy's archive with the number `hold` was written at least up to `stamp`."""
 
     hold: int
     stamp: int
@@ -137,7 +143,7 @@ class Stub:
 
 @frozen
 class Window:
-    """Every stamp from `first` to `last`, both included, can be restored."""
+    """A period that can be restored: every timestamp from `first` to `last`, inclusive."""
 
     policy: str
     scope: Scope
@@ -147,7 +153,7 @@ class Window:
 
 @frozen
 class Gap:
-    """No stamp between `after` and `before` can be restored."""
+    """A period that cannot be restored: the timestamps between `after` and `before`."""
 
     policy: str
     after: Stamp
