@@ -1,4 +1,4 @@
-"""The state of a scope at one stamp: the pages of a manifest, with the archived changes over them."""
+"""Presents backed-up objects as of one timestamp, by applying archived changes on top of a backup."""
 
 from __future__ import annotations
 

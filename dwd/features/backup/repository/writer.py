@@ -45,9 +45,15 @@ from dwd.runtime.concurrency import for_each_concurrent
 
 CALLS_AT_ONCE = 8
 ANNOUNCED_PACKS_MAX = 2
-"""If a segment needs more packs than this, a file in `partial/` lists them, in a segment header's format."""
+"""The maximum number of packs that are passed directly to the `Announce` callback.
+
+Longer lists are stored in a file in `partial/`, in a segment header's format, and that file is passed instead.
+"""
 Announce = Callable[[str, tuple[str, ...]], Awaitable[None]]
-"""Takes the path of a segment that is about to be written, and the files that prunes must spare for it."""
+"""A callback that protects a segment's files from pruning, called before the segment is written.
+
+It receives the segment's path and the paths of the files to keep.
+"""
 
 
 async def open_writer(repository: Repository, cluster: str, *, refresh: bool = True) -> Writer:
@@ -60,7 +66,10 @@ async def open_writer(repository: Repository, cluster: str, *, refresh: bool = T
 
 
 class Writer:
-    """Writes for one run, or for one turn of an archiver. Many may work at once, on many nodes."""
+    """Writes the files of one backup, or of one batch of archived changes.
+
+    Many writers may work at once, on many nodes.
+    """
 
     def __init__(self, repository: Repository, cluster: str, blobs: BlobWriter) -> None:
         self.repository = repository
@@ -91,10 +100,13 @@ class Writer:
         automatic: bool = False,
         archived: tuple[ArchiveEnd, ...] = (),
     ) -> Manifest:
-        """Makes a backup of a saved tree. It can be repeated. Raises Corrupt if a file is missing or marked bad.
+        """Completes a backup by writing the manifest for a saved tree. The call is idempotent.
 
-        `positions` names every stream, with the last position of its history that the tree holds.
-        `newest` is a number that is known to have been written. It is not used again, so that its loss still shows.
+        `positions` maps every change stream to the last position that the tree includes. `newest` is a backup number
+        that is known to have been written. That number is never reused, so that the loss of its manifest stays
+        detectable.
+
+        Raises Corrupt if a file is missing or marked as damaged.
         """
         _ = hold_folder(policy, hold)
         tree = tree or await self.draft().save()
@@ -135,7 +147,10 @@ class Writer:
         return manifest
 
     async def ship(self, segment: Segment, changes: Sequence[SavedChange], announce: Announce | None = None) -> None:
-        """Archives changes, in the order of the history, after their blobs were put. It can be repeated."""
+        """Writes the changes to the archive as one segment. The call is idempotent.
+
+        The changes must be in changelog order, and their blobs must already have been added to `blobs`.
+        """
         if segment.last < segment.after or (changes and segment.last == segment.after):
             raise InvalidArgument("repository.bad_segment", f"the positions in {segment.path} are not increasing")
         await self.blobs.flush()
@@ -202,9 +217,9 @@ class Writer:
 
 
 class Draft:
-    """A tree with changes that wait in a scratch file. They may come in any order of names.
+    """A tree that is being edited. Changes wait in a temporary file until `save`, and need not be sorted by name.
 
-    Each `save` rewrites the pages that were touched. So save a scan often only if it goes in the order of names.
+    Each `save` rewrites every page that a change touches. Save frequently only if the changes arrive sorted by name.
     """
 
     def __init__(self, writer: Writer, tree: str, page_bytes: int) -> None:

@@ -1,9 +1,11 @@
-"""Remembers restores that have not finished, so that starting one again revives nothing that clients deleted.
+"""Records unfinished restores, so that a retry does not bring back objects that clients have deleted.
 
-A job's own change tracker ends with the job. All attempts at one restore share a second tracker, which records only
-deletions. It ends when that restore finishes, or KEPT_DAYS after the last attempt.
+Each restore job tracks client changes in the shards until the job ends. All attempts at one restore also share a second
+tracker, which records only deletions. The shared tracker is closed when the restore finishes, or KEPT_DAYS after the
+last attempt.
 
-Invariant: the first attempt is marked as `untracked` before that tracker is closed early, so nobody relies on it.
+Invariant: before the shared tracker is closed early, the first attempt is marked as `untracked`, so that no retry
+relies on the tracker.
 """
 
 from __future__ import annotations
@@ -30,15 +32,15 @@ KIND = ATTEMPT_KIND
 VERSION = 19
 KEPT_DAYS = 7
 SETTLE_MS = 60_000
-"""The time after a job's end by which nothing can still open its tracker."""
+"""How long to keep a completed attempt after its job ends. After this time, nothing can reopen its tracker."""
 RESTORES_MAX = 8
 DELETIONS_MAX = 100_000
-"""The most deletions that a shard tracks for each idle restore."""
+"""The maximum number of client deletions that a shard tracks for an unfinished restore with no running job."""
 
 
 @frozen
 class Attempt:
-    """One attempt at a restore. It is recorded before its tracker opens, and removed after that closes."""
+    """One attempt at a restore. The record exists from before its change tracker opens until after it closes."""
 
     job: JobId
     arguments: Mapping[str, str]
@@ -125,13 +127,16 @@ async def end_attempt(dr: DrContext, job: JobId) -> None:
 
 
 async def end_all(dr: DrContext) -> None:
-    """Closes every tracker, because releases before VERSION would keep them forever."""
+    """Ends all restore attempts and closes their change trackers.
+
+    Releases before cluster version VERSION would keep the trackers forever.
+    """
     for job in [record.value.job async for record in _attempts(dr).each()]:
         await end_attempt(dr, job)
 
 
 class AttemptSweeper:
-    """A worker that limits the change tracking that shards keep for unfinished restores that nobody has retried."""
+    """A worker that cleans up after ended restore jobs, so that shards do not track client changes indefinitely."""
 
     name = "restore.sweep"
     idle_seconds = 60.0

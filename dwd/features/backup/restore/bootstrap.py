@@ -22,7 +22,7 @@ _log = structlog.get_logger("dwd.dr")
 
 PLAN_SECONDS = 3600.0
 ORIGIN = "origin"
-"""The new cluster knows the repository by this name."""
+"""The name under which the new cluster registers the repository that it is restored from."""
 
 
 @frozen

@@ -16,7 +16,10 @@ KEPT_MAX = 200
 
 @frozen
 class Proof:
-    """The verification counts of all selected versions. The two roots are equal exactly when all are `proven`."""
+    """The result of verifying a restore, with the number of selected versions for each outcome.
+
+    The digests `saved_root` and `restored_root` are equal exactly when every version counts as `proven`.
+    """
 
     proven: int = 0
     """Versions whose metadata and data were read back from the cluster."""
@@ -45,7 +48,10 @@ class Earlier:
     """The tracker of client deletions since the first attempt."""
     started: Stamp | None = None
     settled: int = 0
-    """The attempts created all saved buckets up to this stamp, so a missing one has since been deleted."""
+    """The recovery point up to which the earlier attempts created all saved buckets.
+
+    If such a bucket is missing now, it was deleted afterward.
+    """
     accounts: bool = False
     """Whether the attempts also restored the accounts."""
     ran: tuple[tuple[Stamp, Stamp], ...] = ()
@@ -64,7 +70,7 @@ class Restoration:
     notes: tuple[str, ...] = ()
     proof: Proof | None = None
     manifest_root: str = ""
-    """The manifest's content root, where the whole of a backup was asked for."""
+    """The manifest's digest of all versions. It is set only if an entire backup is being restored."""
     ended_unix_ms: int = 0
     remaining: tuple[str, ...] = ()
     """What operators still have to do."""

@@ -1,4 +1,4 @@
-"""Restores policies, providers, groups and roles. Nothing comes back with rights other than those it had."""
+"""Restores IAM policies, providers, groups and roles. An entity is skipped if its permissions would change."""
 
 from __future__ import annotations
 

@@ -1,10 +1,10 @@
-"""A target in a directory.
+"""Stores a backup repository in a directory.
 
-A file is written in `partial/`, synced, and then linked to its name, which fails if the name is taken. What a crash
-leaves in `partial/` is listed as any file is, so that a prune finds it.
+A file is written in `partial/`, synced, and then linked to its name, which fails if the name is taken. Files that a
+crash leaves in `partial/` appear in listings, so that a prune finds them.
 
-Hazard: a share that was unmounted looks like an empty directory. So once a configuration was read here, a call counts
-only if the folder `config` is there before and after it.
+Hazard: an unmounted share looks like an empty directory. Once a configuration has been read, every call therefore fails
+unless the folder `config` exists both before and after the call.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Opens a target by its location where there is no cluster to ask."""
+"""Opens a backup target without a running cluster, from a directory path or an S3 URL."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A target below a prefix of an S3 bucket.
+"""Stores a backup repository under a prefix of an S3 bucket.
 
 A file is created with `If-None-Match: *`, or under a lock file where the server lacks that.
 """
@@ -35,10 +35,13 @@ from dwd.runtime.files import Buffer
 from dwd.runtime.silence import limit_inactivity
 
 STALE_SECONDS = 900
-"""An older lock file was probably left by a writer that has given up. Ages are measured by the server's clock."""
+"""The age at which a lock file counts as abandoned by its writer. Ages are measured by the server's clock."""
 CLEANUP_SECONDS = 5.0
 CALL_SECONDS = STALE_SECONDS - 300.0
-"""A writer that moves no bytes gives up well before others ignore its lock file."""
+"""The timeout for a request that transfers no bytes.
+
+It makes a stalled writer give up well before other writers treat its lock file as abandoned.
+"""
 CHUNK_BYTES = 256 * KIB
 _NOT_UNDERSTOOD = frozenset({"remote.malformed_answer", "remote.cut_off", "remote.too_long"})
 _NUMBERED = ("config/", "manifests/")

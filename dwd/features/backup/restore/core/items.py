@@ -1,4 +1,4 @@
-"""Chooses among saved versions, and says what each becomes in the cluster."""
+"""Selects the saved object versions to restore, and determines their destination bucket, key and version."""
 
 from __future__ import annotations
 
@@ -121,7 +121,10 @@ def fitted(item: Item, row: BucketRow, which: VersionChoice) -> Item:
 
 
 def check_name(item: Item, *, customers: bool) -> None:
-    """Raises InvalidArgument unless the version can have its new name. `customers` means that it uses SSE-C."""
+    """Checks that the version can be restored under its destination key. Raises InvalidArgument.
+
+    `customers` says whether the version is encrypted with a customer-provided key (SSE-C), which forbids renaming.
+    """
     if not 0 < len(item.slot.key.encode()) <= KEY_BYTES_MAX:
         message = f"the new key of {item} must be 1 to {KEY_BYTES_MAX} bytes long"
         raise InvalidArgument("restore.key_length", message, hint="choose another prefix map")

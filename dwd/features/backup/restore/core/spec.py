@@ -27,7 +27,7 @@ class VersionChoice(StrEnum):
     ALL = "all"
     LATEST = "latest"
     CONFLICTS = "conflicts"
-    """Only the writes that lost against another region's, each as an object of its own."""
+    """Restores only the writes that lost a conflict with another region, each as a separate object."""
     NONE = "none"
 
 
@@ -46,13 +46,16 @@ class RestoreSpec:
     accounts: bool
     """Also restores users, access keys, tokens and cluster settings."""
     connect: bool
-    """Also restores remotes and the documents that automate a bucket, and resumes paused channels and sinks."""
+    """Whether to also restore remotes and bucket automation rules, and to resume paused alert channels and sinks."""
     instant: bool
     """Serves reads of not yet restored objects from the repository, even in buckets that existed before."""
     fresh: bool
     """Ignores unfinished attempts at the same restore, so objects that clients deleted since then are restored."""
     drill: bool
-    """Gives access only to this cluster's own keys: no saved key, token, access rule or framework is restored."""
+    """Whether this restore is a drill, in which only this cluster's own keys get access.
+
+    No saved access key, token, access rule or compliance framework is restored.
+    """
 
     @property
     def is_of_latest(self) -> bool:
@@ -72,7 +75,7 @@ class RestoreSpec:
         return self.target.prefix + saved.removeprefix(self.scope.prefix)
 
     def origin_of(self, bucket: str, key: str) -> tuple[str, str]:
-        """Returns the saved bucket and key of a key that `target` covers."""
+        """Maps a destination bucket and key, which `target` must cover, back to the bucket and key in the backup."""
         return self.scope.bucket or bucket, self.scope.prefix + key.removeprefix(self.target.prefix)
 
 
@@ -103,7 +106,7 @@ def parse_spec(arguments: Mapping[str, str]) -> RestoreSpec:
 
 
 def parse_at(text: str) -> Stamp | None:
-    """Parses a time from `restore_point` into the last stamp of that millisecond.
+    """Parses an ISO 8601 time with a zone, and returns the last stamp of that millisecond.
 
     Returns None for "latest" or an empty string. Raises InvalidArgument.
     """
