@@ -1,6 +1,6 @@
 """Serves reads from the backup repository while a restore runs, for versions that are not yet in the cluster.
 
-Object locks are looked up there too, even without read-through and after a restore has ended unfinished.
+Object locks are also read from the backup, even if the restore serves no reads or has stopped unfinished.
 
 Invariant: a version is served only while its shard would still accept it, so deleted versions never reappear.
 """
@@ -63,6 +63,7 @@ class InstantRestores:
         self._running: list[tuple[JobRow, RestoreSpec]] = []
 
     def are_running(self) -> bool:
+        """Returns whether any restore job is currently restoring settings or objects."""
         live = self._dr.meta.view.live_jobs()
         if live is not self._seen:
             self.sources.forget_ended()
@@ -71,6 +72,7 @@ class InstantRestores:
         return bool(self._running)
 
     async def find(self, row: BucketRow, key: str, version: int, *, deadline: float) -> RemoteSource | None:
+        """Returns a source that serves the version from a backup, if a running restore has yet to write it."""
         for job, spec in self._running:
             reads_through = (spec.instant or row.created > job.created) and spec.versions in {
                 VersionChoice.ALL,

@@ -59,7 +59,7 @@ _log = structlog.get_logger("dwd.dr")
 GIVE_UP = "give the restore up"
 """The only step of a restore with `--versions none` that cannot use its backup. It abandons earlier attempts."""
 STRAY_OWNER = "admin"
-"""This user gets a bucket whose objects were archived, but whose settings were not yet."""
+"""The user who becomes a bucket's owner if the archive contains the bucket's objects but not its settings."""
 
 
 @frozen
@@ -76,7 +76,11 @@ class RestoreKind:
     name = KIND
 
     def __init__(self, sources: Sources, flush: Callable[[str, Stamp], Awaitable[None]]) -> None:
-        """`flush` waits a while for this cluster's archives in a repository to reach a stamp."""
+        """Creates the job kind.
+
+        `flush` takes a repository and a timestamp. It waits a limited time for this cluster's archives there to reach
+        that timestamp.
+        """
         self._sources, self._dr, self._flush = sources, sources.dr, flush
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
@@ -196,7 +200,10 @@ class RestoreKind:
         job.conclude("; ".join((result, *(f"TO DO: {task}" for task in record.remaining), *record.notes)))
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Closes the job's own tracker. The shared deletion tracker stays open for the next attempt."""
+        """Stops the tracking of client changes for this job.
+
+        The deletion tracker that all attempts share stays open for the next attempt.
+        """
         self._sources.forget(job.id)
         for group in attempts.shards_of(self._dr, parse_spec(job.arguments)):
             while (await job.shard(group, CloseVigil(job=job.id))).more:
@@ -330,9 +337,10 @@ class RestoreKind:
             await writer.overwrite(items)
 
     async def _prepare_bucket(self, job: RunningJob, source: Source, items: Sequence[Item]) -> BucketRow | None:
-        """Returns the batch's bucket after enabling what its items need, since saved settings may lag behind them.
+        """Prepares the destination bucket for the items, and returns its row.
 
-        Returns None where a client has deleted the bucket since the restore made it.
+        The saved settings may be older than the items, so any missing versioning, object lock or named key is added
+        where possible. Returns None if a client has deleted the bucket since the restore created it.
         """
         dr, settings, name, origin = self._dr, Settings(source), items[0].bucket, items[0].saved.name.bucket
         owner = await source.owner_of(origin)

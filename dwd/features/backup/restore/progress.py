@@ -37,7 +37,10 @@ _NO_RECORDS = (
 
 @frozen
 class Pending:
-    """A pending initial restore, keyed by repository name. Once it has `begun`, `command` restarts it."""
+    """Records that a new cluster has yet to be restored from a backup. Records are keyed by repository name.
+
+    The restore waits for `nodes` nodes. Once it has `begun`, an operator can restart it by running `command`.
+    """
 
     nodes: int
     command: str
@@ -66,14 +69,17 @@ def why_pending(dr: DrContext) -> str:
 
 
 def why_not_ready(dr: DrContext) -> str:
-    """Returns `why_pending`, except during an instant restore, whose operator accepts incomplete listings."""
+    """Returns why the initial restore keeps the cluster from being ready, or an empty string.
+
+    An instant restore that already serves reads counts as ready, because its operator accepts incomplete listings.
+    """
     if (why := why_pending(dr)) and any(_is_reading_through(row) for row in _list_running(dr)):
         return ""
     return why
 
 
 def status_lines(dr: DrContext) -> Iterator[str]:
-    """Yields what the status of the cluster says of restores."""
+    """Yields the lines about restores for the cluster's status."""
     if why := why_pending(dr):
         yield PREFIX + why
         return

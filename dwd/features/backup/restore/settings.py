@@ -1,7 +1,7 @@
 """Generates the commands that restore the saved control state, adapted to this cluster.
 
 Invariants:
-* what the cluster had before the job stays as it is, but for its settings where accounts are asked for;
+* whatever existed before the job is unchanged, except that `accounts` also overwrites cluster settings;
 * a bucket is made with its own settings and frameworks, before any of its objects can be read;
 * nothing that reaches other servers, or deletes by itself, comes back unless `connect` was asked for.
 """
@@ -60,7 +60,7 @@ _FIRST = (VERSIONING, OBJECT_LOCK)
 _ACCESS = (POLICY, OWNERSHIP, ACL, BLOCK)
 ACTING = (LIFECYCLE, "notification", "logging")
 _SPECIAL = frozenset({*_FIRST, *_ACCESS, *ACTING, REPLICATION, SEEDED})
-"""Every other kind of document comes back with its bucket."""
+"""The bucket document kinds that need special handling. All other kinds are simply restored with their bucket."""
 
 
 class Settings:
@@ -106,7 +106,7 @@ class Settings:
 
     @property
     def with_accounts(self) -> bool:
-        """Whether accounts are asked for, and no earlier attempt has brought them back."""
+        """Whether to restore accounts: they were requested, and no earlier attempt has restored them."""
         return self._spec.accounts and not self._source.earlier.accounts
 
     def plan_connections(self, control: SavedControl) -> Iterator[ControlCommand]:
@@ -183,7 +183,10 @@ class Settings:
             raise SafetyRefused("restore.other_owner", message, hint="restore it under another name with --to-bucket")
 
     def is_new(self, row: BucketRow | UserRow | AccessKeyRow | NamedKeyRow | None) -> bool:
-        """Returns whether the row is missing or was created during an attempt, which may have left it incomplete."""
+        """Returns whether the restore may still create or configure the row.
+
+        That is true if the row is missing, or was created during a restore attempt, which may have left it incomplete.
+        """
         return row is None or self._source.was_running(row.created)
 
     def _select_kinds(self, name: str, documents: Mapping[str, bytes], *, new: bool, renamed: bool) -> Iterator[str]:
@@ -307,7 +310,7 @@ class Settings:
 
 
 def remote_command(dr: DrContext, saved: SavedRemote) -> SetRemote:
-    """Returns the command that makes a saved remote known, with its keys sealed for this cluster."""
+    """Returns the command that registers a saved remote, with its credentials encrypted for this cluster."""
     row, ring = saved.row, dr.ring.for_purpose(remote_keys.PURPOSE)
     return SetRemote(
         name=row.name,

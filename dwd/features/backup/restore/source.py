@@ -38,7 +38,10 @@ BATCH_OBJECT_BYTES = 256 * MIB
 
 
 class _EvenDisabled:
-    """Finds named keys as if all were enabled. Objects under a disabled key come back, and stay closed to clients."""
+    """Looks up named keys as if all were enabled.
+
+    Objects under a disabled key can therefore be restored, although clients still cannot read them.
+    """
 
     def __init__(self, view: ControlView) -> None:
         self._view = view
@@ -77,7 +80,7 @@ class Source:
         return replace(control, buckets=tuple(b for b in buckets.values() if self.spec.scope.bucket in {"", b.name}))
 
     async def owner_of(self, bucket: str) -> str:
-        """Returns the owner of a saved bucket, or nothing where its settings were not archived yet."""
+        """Returns the owner of a saved bucket, or an empty string if the bucket's settings were not archived yet."""
         if self._owners is None:
             self._owners = {saved.name: saved.owner for saved in (await self.control()).buckets}
         return self._owners.get(bucket, "")
@@ -132,7 +135,10 @@ class Source:
         return results
 
     async def _query_first_shard(self, query: InspectVersions) -> InspectionAnswer:
-        """Asks the shard of the first key about its own keys. A split may have cut the batch since it was made."""
+        """Runs the query for the leading keys that belong to the first key's shard.
+
+        A shard split may have spread the batch over several shards since the batch was built.
+        """
         group_of = partial(self.dr.meta.view.group_of, query.bucket)
         group = group_of(query.sought[0].slot.key)
         own = tuple(takewhile(lambda version: group_of(version.slot.key) == group, query.sought))

@@ -1,4 +1,7 @@
-"""Keeps the repositories of unfinished restores open on one node, for their jobs, reads and checks of locks."""
+"""Caches the opened backup of each unfinished restore on one node.
+
+Restore jobs, reads served from a backup and object lock checks share the cache.
+"""
 
 from __future__ import annotations
 
@@ -58,7 +61,7 @@ class Sources:
         return Source(self.dr, spec, view, job=record.job, started=record.started, earlier=record.earlier)
 
     def forget_ended(self) -> None:
-        """Lets go of the sources of jobs that are over, except those of the last unfinished restores."""
+        """Drops the cached sources of ended jobs, but keeps those of the most recent unfinished restores."""
         if self._opened:
             unfinished = sorted(attempt.job for attempt in list_open_restores(self.dr))[-RESTORES_MAX:]
             needed = {*unfinished, *(row.job for row in self.dr.meta.view.live_jobs())}
