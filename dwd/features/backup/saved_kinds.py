@@ -22,7 +22,7 @@ def collect_saved_records() -> dict[str, Saved]:
 
 
 def saved_kind(path: str) -> Saved | None:
-    """Returns how a record is saved, or None where this release saves no such record."""
+    """Returns the rule for backing up the record at `path`, or None if this release does not back it up."""
     return next((rule for name, rule in collect_saved_records().items() if path.startswith(f"{name}/")), None)
 
 

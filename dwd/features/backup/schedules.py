@@ -25,7 +25,7 @@ _log = structlog.get_logger("dwd.dr")
 KIND = "schedule"
 RETRY_MS = 60_000
 START_SECONDS = 180.0
-"""Limits how long planning against a hung target can delay the other schedules."""
+"""The timeout for starting one job. It limits how long a hung target can delay the other schedules."""
 SKEW_MS_MAX = 3_600_000
 
 
@@ -45,7 +45,7 @@ class Schedule:
 
 
 def schedules(dr: DrContext) -> Records[Schedule]:
-    """Returns the schedules. Their names begin with what they start, as "backup/nightly" does."""
+    """Returns the schedule records. Each name begins with the type of work, as in "backup/nightly"."""
     return dr.records(KIND, Schedule)
 
 

@@ -1,4 +1,7 @@
-"""Installs the checks that apply from the first request on. Each loads its code when it has something to check."""
+"""Installs the backup and restore checks that must be active before the first request.
+
+Each check imports its implementation only when it is first needed.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +32,10 @@ def start(context: FeatureContext) -> None:
         lazy.load_now("dwd.features.backup.wiring:bootstrap_workers")(context)  # a damaged file stops the start
 
     def why_not_ready() -> str:
-        """Explains a pending restore, which the first node knows of before the control group does."""
+        """Returns why a pending restore keeps this node from being ready, or an empty string.
+
+        The first node knows of the restore from a local file, before the control group has a record of it.
+        """
         is_pending = dr.meta.view.topology_or_none() and dr.meta.view.has_records("restore.pending")
         why = lazy.load_now("dwd.features.backup.restore.progress:why_not_ready")(dr) if is_pending else ""
         return why or ("this cluster has not been restored yet" if was_ordered and starts_from_backup(context) else "")
@@ -44,6 +50,7 @@ class LazyRestores:
         self._context = context
 
     def are_running(self) -> bool:
+        """Returns whether a restore job is running."""
         return runs_restore(self._context)
 
     async def find(self, row: BucketRow, key: str, version: int, *, deadline: float) -> RemoteSource | None:
@@ -61,6 +68,7 @@ class LazyRestores:
         return await (await self._load()).unplaced(row, key, version, deadline=deadline)
 
     async def has_unplaced(self, row: BucketRow, *, deadline: float) -> bool:
+        """Returns whether an unfinished restore has any backed-up version for this bucket."""
         return has_restores(self._context) and await (await self._load()).has_unplaced(row, deadline=deadline)
 
     async def _load(self) -> Restores:
@@ -74,5 +82,6 @@ async def _retain_bucket_key(dr: DrContext, row: BucketRow, deadline: float) -> 
 
 
 async def lacks_directory(dr: DrContext, kind: str, arguments: Mapping[str, str]) -> bool:
+    """Returns whether the job needs a repository directory that this node has not mounted."""
     reference = "dwd.features.backup.catalogue.lookup:lacks_directory"
     return kind.startswith("backup.") and await (await lazy.load(reference))(dr, arguments)

@@ -101,7 +101,7 @@ class TakeOverKind:
         job.conclude((await self._find_restoration(repo)).taken_over if repo else "nothing is paused now")
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Does nothing, so the records that were already resumed stay active."""
+        """Does nothing when the job is cancelled, so the records that were already resumed stay active."""
 
     async def _find_restoration(self, repo: str) -> Restoration:
         history = [record.value async for record in restorations(self._dr).each()]
@@ -155,7 +155,10 @@ class TakeOverKind:
         await (await open_repository(target, secret, scratch=self._dr.scratch)).take_over(self._dr.cluster)
 
     async def _resume(self, job: RunningJob) -> None:
-        """Resumes paused records and starts backups. Operator tasks are saved in the cursor before each resume."""
+        """Resumes the paused records, and starts a backup for each policy.
+
+        If a record leaves a task for operators, the task is saved in the job's cursor before the record is resumed.
+        """
         tasks: list[str] = json.loads(job.cursor or b"[]")
         held = await records.list_paused_records(self._dr, Resumed.ON_TAKE_OVER)
         for record in sorted(held, key=lambda paused: not paused.path.startswith(_REPOS)):
@@ -181,7 +184,10 @@ class TakeOverKind:
         await restorations(self._dr).put(zero_padded_name(restored.job), restored, fence=job.fence)
 
     async def _record_archive_ends(self, tasks: list[str]) -> list[str]:
-        """Records where the old archives end, and returns that in words. Adds a task for a failure or a loss."""
+        """Records where the old cluster's archives end, and returns a line of text for each archive.
+
+        Adds an operator task to `tasks` if a repository cannot be read or has lost data.
+        """
         dr, lines = self._dr, list[str]()
         for name in [record.name async for record in repos(dr).each() if not record.value.read_only]:
             try:
@@ -240,7 +246,7 @@ class TakeOverKind:
 
 
 def _encode_tasks(tasks: list[str]) -> bytes:
-    """Keeps as many of the first tasks as the result of a job has room for."""
+    """Encodes the operator tasks as JSON, dropping tasks from the end until they fit in a job's result."""
     while len(encoded := json.dumps(tasks).encode()) > RESULT_CHARACTERS_MAX:
         tasks = tasks[:-1]
     return encoded

@@ -61,6 +61,7 @@ async def add_status(context: FeatureContext, reply: Any) -> None:
 
 
 async def check_remote(context: FeatureContext, name: str) -> None:
+    """Raises Conflict if a backup repository is stored on the remote."""
     await check_remote_unused(dr_context(context), name)
 
 
@@ -75,7 +76,10 @@ async def backup_warning(context: FeatureContext) -> str:
 
 @per_node
 def instant_restores(context: FeatureContext) -> InstantRestores:
-    """Builds `InstantRestores` and replaces `LazyRestores`, so that requests release ended restores' sources."""
+    """Builds the node's `InstantRestores`, and installs it in place of `LazyRestores`.
+
+    Requests then call it directly, which lets it close the backups of restores that have ended.
+    """
     dr = dr_context(context)
     dr.objects.restores.port = restores = InstantRestores(Sources(dr))
     return restores

@@ -43,7 +43,10 @@ BLOCKS_A_LOOK = 64
 
 
 class RestoreVerifier:
-    """Verifies one batch of one bucket. Raises Corrupt restore.unproven for a difference that no other writer made."""
+    """Verifies one batch of restored versions in one bucket.
+
+    Raises Corrupt restore.unproven if a version differs from the backup and no other writer caused the difference.
+    """
 
     def __init__(self, source: Source, row: BucketRow, job: RunningJob, budget: ByteBudget) -> None:
         self._source, self._row, self._job, self._budget = source, row, job, budget

@@ -40,7 +40,7 @@ from dwd.runtime.request_window import RequestWindow
 VERSIONS_A_LOOK = 128
 VERSIONS_AT_ONCE, VERSIONS_AT_ONCE_MAX = 8, 48
 BLOCKS_AT_ONCE, BLOCKS_AT_ONCE_MAX = 4, 12
-"""The bounds of the windows: versions of one batch, and blocks of one version."""
+"""The minimum and maximum concurrency, for the versions in one batch and for the blocks in one version."""
 BLOCK_SECONDS = 120.0
 _TRANSIENT_CODES = frozenset({"meta.bucket_stale", "meta.layout_fenced", "meta.block_too_old", KEY_ELSEWHERE})
 

@@ -56,7 +56,10 @@ class Change:
 
 @frozen
 class _Stored:
-    """A stored classification: the document of a bucket's `row`, or else a control record with that `revision`."""
+    """A classification together with where it is stored.
+
+    For an existing bucket, `row` and `document` are set. Otherwise it is a control group record with this `revision`.
+    """
 
     value: Classification
     row: BucketRow | None = None
@@ -87,7 +90,9 @@ class Classifier:
         return (deleted if self._has_records() else {}) | dict(await run_in_steps(collect(existing, 16)))
 
     async def read_cluster_rules(self) -> Classification:
-        """Returns the retentions and legal holds that a bucket inherits with their class."""
+        """Returns the cluster-wide retentions and legal holds. A bucket inherits each rule when it gains the rule's
+        class.
+        """
         return changes.merge_cluster_rules(
             (await self._read_stored(ALL_BUCKETS)).value, (await self.read_classifications()).values()
         )

@@ -183,7 +183,10 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
         return reply
 
     def _regions_warning(self, changes: Sequence[Change]) -> list[str]:
-        """Warns that other regions may lag. A hold does not wait for them, so a lost region cannot block it."""
+        """Returns a warning that names the other regions where the data can be deleted until the change arrives.
+
+        Placing a hold does not wait for other regions, so that a lost region cannot block it.
+        """
         view = self._context.meta.view
         if (federation := view.federation()) is None:
             return []

@@ -10,7 +10,7 @@ from dwd.base.units import KIB
 from dwd.objects.screen_port import EDGE_BYTES
 
 PIECE_BYTES = 32 * KIB
-"""The most bytes in one search, because a search holds the GIL."""
+"""The maximum number of bytes to search in one call. It is limited because a search holds the GIL."""
 
 if EDGE_BYTES < CHARACTERS_MAX + 2 * CONTEXT:
     raise InvariantViolation("the edge of a part must fit a card number and its surrounding bytes")
@@ -21,7 +21,7 @@ class CardScanner:
 
     `feed` and `end` return the first number found, masked, or an empty string.
 
-    `allowed` are masked numbers that do not count. Their last four digits may be stars too.
+    `allowed` lists masked numbers to ignore. Their last four digits may be stars too.
     """
 
     def __init__(self, allowed: Collection[str] = ()) -> None:
