@@ -200,10 +200,7 @@ class RestoreKind:
         job.conclude("; ".join((result, *(f"TO DO: {task}" for task in record.remaining), *record.notes)))
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Stops the tracking of client changes for this job.
-
-        The deletion tracker that all attempts share stays open for the next attempt.
-        """
+        """Stops tracking client changes for this job. The shared deletion tracker stays open for a retry."""
         self._sources.forget(job.id)
         for group in attempts.shards_of(self._dr, parse_spec(job.arguments)):
             while (await job.shard(group, CloseVigil(job=job.id))).more:

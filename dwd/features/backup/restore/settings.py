@@ -210,7 +210,7 @@ class Settings:
             self.notes.append(f"the {', '.join(held)} configuration of bucket {name} is restored only with --connect")
 
     def _fit_profile(self, policy: Policy, what: str) -> str:
-        """Returns the profile, or the automatic one where the devices here are too few for it."""
+        """Returns the policy's profile, or the automatic profile if this cluster has too few devices."""
         try:
             if policy.profile not in {"", AUTO}:
                 self._dr.objects.blocks.validate(policy)

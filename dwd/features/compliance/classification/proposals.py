@@ -23,7 +23,7 @@ KEY_CHARACTERS_MAX = 128
 
 @frozen
 class Proposal:
-    """Says that the objects under `prefix` should have a class, because of what `detector` saw in `key`."""
+    """A suggestion to give the objects under `prefix` a data class, because `detector` matched the object `key`."""
 
     bucket: str
     prefix: str
@@ -32,7 +32,7 @@ class Proposal:
     key: str
     seen_unix_ms: int
     dismissed_by: str = ""
-    """A dismissed proposal is kept, so that it is not made again."""
+    """Who dismissed the proposal, if anyone. A dismissed proposal is kept, so that it is not suggested again."""
 
     @property
     def name(self) -> str:

@@ -23,7 +23,7 @@ TAG_CHARACTERS_MAX = 256
 
 @frozen
 class Selector:
-    """The objects that a label is for. Raises InvalidArgument."""
+    """Selects the objects that a label applies to, by key prefix and optional tag. Raises InvalidArgument."""
 
     prefix: str = ""
     tag: tuple[str, str] | None = None
@@ -115,7 +115,10 @@ def without_hold(old: Classification, name: str) -> Classification:
 
 
 def merge_cluster_rules(cluster: Classification, buckets: Collection[Classification]) -> Classification:
-    """Adds cluster-wide rules stored only in buckets to the cluster's record, which exists from version 19."""
+    """Returns the cluster's rules, plus any cluster-wide rules that are stored only in buckets.
+
+    The cluster has its own record of these rules only from cluster version 19 on.
+    """
     retentions = (
         rule for bucket in buckets for rule in bucket.retentions if not cluster.retention_seconds(rule.data_class)
     )

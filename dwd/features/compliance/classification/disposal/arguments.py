@@ -35,7 +35,10 @@ class Disposal:
         return f"{f'{self.data_class} data' if self.data_class else 'all data'} in {self.place.description}"
 
     def covers(self, classification: Classification, row: ObjectRow | UploadRow) -> bool:
-        """Returns whether the object's strictest class is selected. So PHI is never deleted as internal data."""
+        """Returns whether the disposal applies to the object.
+
+        Only the object's strictest class counts, so that disposing of internal data never deletes PHI.
+        """
         if self.data_class is None:
             return True
         return self.data_class in strictest_classes(_classes(classification, row))

@@ -17,7 +17,10 @@ KIND = "class.certificate"
 
 
 class Signer(Protocol):
-    """Signs certificates. The audit log implements it, so an assessor pins one key for both."""
+    """Signs certificates of disposal.
+
+    The audit log implements this interface, so an assessor needs only one public key for the log and the certificates.
+    """
 
     async def sign(self, message: bytes) -> bytes: ...
 

@@ -28,10 +28,13 @@ from dwd.objects.context import collect_yielding
 from dwd.runtime.concurrency import for_each_concurrent
 
 BLOCKS_MAX = 100_000
-"""The most blocks recorded by ID. For the rest, the job trusts garbage collection."""
+"""The maximum number of block IDs to record. Further blocks are left to garbage collection and not verified."""
 BLOCKS_A_RECORD = 500
 VERSIONS_MAX = 100_000
-"""The most versions recorded. Beyond that, older untagged versions stay behind a delete marker."""
+"""The maximum number of versions to record.
+
+Beyond this limit, older versions that lack the tag are not deleted, only hidden by a delete marker.
+"""
 OWNERS_MAX = 100
 """The most source buckets tracked for copied versions."""
 LOOKS_AT_ONCE = 8
@@ -43,7 +46,10 @@ class Inventory:
 
     until: Stamp
     as_of_ms: int
-    """Data that a lock, retention or hold protected at this time stays, even if that protection ends mid-job."""
+    """The time at which locks, retentions and holds are evaluated.
+
+    Data that was protected at this time is kept, even if the protection ends while the job runs.
+    """
     classes: bytes
     """The digest of the bucket's classification. The job ends when that changes."""
     key: str = ""
@@ -62,7 +68,7 @@ class Inventory:
     """The last key with a version to delete. Listings are newest first, so its remaining versions are older."""
     noted: int = 0
     unnoted: int = 0
-    """Versions beyond VERSIONS_MAX."""
+    """The number of versions that were not recorded because VERSIONS_MAX was reached."""
     stricter: int = 0
     """The number of older versions that are kept because they have another class that is at least as strict."""
     lenders: tuple[str, ...] = ()
@@ -72,7 +78,7 @@ class Inventory:
     oldest: Stamp | None = None
     """When the oldest version was written."""
     named: bool = False
-    """Whether the shards reported the names of all recorded blocks, as they do from ERASURE_VERSION on."""
+    """Whether the shards reported the original ID of every recorded block. They do so from ERASURE_VERSION on."""
     bundles_rewritten: bool = False
     copied: int = 0
     """How many recorded blocks and bundle members were still referenced when the bundles were rewritten."""

@@ -1,8 +1,8 @@
-"""The job `class.dispose`: it deletes data for good, proves that, and ends in a signed certificate.
+"""The job `class.dispose`: permanently deletes data, verifies the deletion, and issues a signed certificate.
 
-Invariants: data under a lock, retention or hold is never deleted. There is no certificate while a shard lists a version
-of the inventory. Whatever else is left of the data, the certificate names it. No version that stays becomes the current
-one of its key.
+Invariants: data under a lock, retention or hold is never deleted. No certificate is issued while a shard still lists a
+version that the job must delete. The certificate names every other remaining trace of the data. A deletion never
+exposes a retained older version as its key's current version.
 """
 
 from __future__ import annotations
@@ -119,7 +119,7 @@ class DisposalKind:
         job.conclude(f"disposed of {counted(statement.versions, 'version')}{rest}; certificate {certificate.job}")
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Removes the inventory. What was deleted stays deleted."""
+        """Removes the job's inventory records when the job is cancelled or done. Deleted data stays deleted."""
         disposal, listing = self._read(job.arguments)
         await Stock(job, listing, disposal).clear()
 
@@ -200,7 +200,9 @@ class DisposalKind:
             await job.report()
 
     async def _collect_garbage(self, job: RunningJob, stock: Stock) -> None:
-        """Rewrites bundles and waits for garbage collection, until the copy count and the shards stop changing.
+        """Rewrites bundles and waits for garbage collection.
+
+        It repeats both until the number of still referenced blocks and the set of shards stop changing.
 
         A concurrently deleted copy, or a shard split or merge, may leave bytes that the last rewrite missed.
         """

@@ -1,4 +1,4 @@
-"""Looks for what a disposal has deleted, and says in sentences what is gone and what is not."""
+"""Searches for remaining traces of disposed data, and describes the results for the certificate."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class Traces:
     """Fragments found of the blocks that are not shared."""
     silent: set[DeviceId] = field(default_factory=set)
     archived: bool = False
-    """A backup holds the history of the bucket's changes."""
+    """Whether a backup retains the bucket's changelog, which may still contain the data."""
     unpurged: set[DeviceId] = field(default_factory=set)
     """Devices that answered, and could not search and compact their volumes."""
     with_orphans: set[DeviceId] = field(default_factory=set)
