@@ -1,7 +1,10 @@
-"""Inspects writes: refuses unclassified data (SOC 2) and stray card numbers (PCI-DSS), and samples for detectors.
+"""Checks object writes against the compliance rules.
 
-Invariants: a body with a refused number raises before it ends, so it never becomes an object. The detectors neither
-delay nor refuse a write. A bucket that uses none of this costs two look-ups in memory.
+SOC 2 rejects unclassified data, and PCI-DSS rejects card numbers outside the class pci. Some writes are also sampled
+for the detectors of sensitive data.
+
+Invariants: a body with a forbidden card number raises before it ends, so it never becomes an object. The detectors
+neither delay nor refuse a write. A bucket that uses none of this costs two look-ups in memory.
 """
 
 from __future__ import annotations
@@ -37,7 +40,7 @@ UNCLASSIFIED, CARD_NUMBER = "classification.required", "classification.card_numb
 INLINE_BYTES_MAX = 8 * KIB
 """The most bytes that are scanned on the event loop in a row. Beyond that, a thread does the scan."""
 SAMPLES_AT_ONCE = 4
-"""The detectors get no more samples while this many are pending."""
+"""The maximum number of samples that wait for the detectors. Further samples are dropped."""
 
 _log = structlog.get_logger("dwd.classification")
 
@@ -95,6 +98,7 @@ class WriteScreen:
         return self._check_texts(rules, bucket, key, headers, (key, *headers.system.values(), headers.content_type))
 
     def admit_tags(self, bucket: str, key: str, headers: ObjectHeaders) -> None:
+        """Rejects tags that contain a card number, if the rules forbid card numbers for this object."""
         self._check_texts(self._rules_of(bucket), bucket, key, ObjectHeaders(tags=headers.tags), ())
 
     def screened(self, bucket: str, key: str, headers: ObjectHeaders, body: Body, *, part: bool = False) -> Body:

@@ -1,7 +1,9 @@
-"""Decides the state of each check from its probe and its self-test, and records its history.
+"""Determines the state of each compliance check, and records its history.
 
-Invariants: a check is enforced only while its probe finds nothing and its last self-test was refused. Whatever keeps
-either from running makes it "not assessed".
+A check's probe looks for existing violations. Its self-test attempts something forbidden, and expects a refusal.
+
+Invariants: a check counts as enforced only while its probe finds nothing and its last self-test was refused. If the
+probe or the self-test cannot run, the check is "not assessed".
 """
 
 from __future__ import annotations
@@ -36,11 +38,17 @@ RETEST_MS = 6 * 3_600_000
 RETRY_MS = 300_000
 """The delay before a self-test that did not pass is retried."""
 OUTAGE_MS = 900_000
-"""After a gap this long, all self-tests run again. Rerunning them after short gaps would cause further gaps."""
+"""The time without an assessment after which all self-tests run again.
+
+Rerunning them after shorter gaps would itself cause further gaps.
+"""
 STEP_SECONDS = 30.0
 STATE_CHANGED, SELF_TEST = "compliance:StateChanged", "compliance:SelfTest"
 STATE_CONFIRMED = "compliance:StateConfirmed"
-"""One event for a whole scope. Its `after` is a JSON object with the state of each check."""
+"""The audit action that confirms all checks of a scope in one event.
+
+The event's `after` is a JSON object with the state of each check.
+"""
 _SWITCHED_OFF = violation(
     "the framework was disabled by a direct database edit",
     "find out who made the edit, then run `dwctl compliance enable` again",

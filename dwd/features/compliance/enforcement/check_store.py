@@ -89,7 +89,10 @@ class CheckStore:
         await self._entries.trim(ENTRIES_KEPT, prefix=folder_of(scope))
 
     async def read_check_statuses(self, scope: Scope) -> tuple[CheckStatus, ...]:
-        """Returns every check of the framework. Without a bucket, each has its worst state in any enabled scope."""
+        """Returns the current status of every check of the scope's framework.
+
+        If the scope names no bucket, each check has the worst state that it has in any enabled scope.
+        """
         now = self._clock.unix_ms()
         results = [result for status in await self._find_relevant_statuses(scope) for result in status.current(now)]
         return tuple(
@@ -100,9 +103,10 @@ class CheckStore:
     async def read_periods(
         self, scope: Scope, *, from_ms: int, to_ms: int, corrections: Mapping[CheckId, Sequence[Sequence[Entry]]] = {}
     ) -> Mapping[CheckId, tuple[StatePeriod, ...]]:
-        """Returns, for every check of the framework, spans that cover the period without holes, oldest first.
+        """Returns the history of each of the framework's checks between `from_ms` and `to_ms`.
 
-        `corrections` are further timelines. At each moment, the worst state applies.
+        Each history is a sequence of adjoining periods, oldest first. `corrections` adds further timelines for a check.
+        Where timelines disagree, the worst state applies.
         """
         timelines = (await self.timelines(scope, from_ms, to_ms)).values()
         periods = {}
@@ -153,5 +157,8 @@ def folder_of(scope: Scope) -> str:
 
 
 def _prefixes(scope: Scope) -> tuple[str, ...]:
-    """Returns the prefixes to read. A bucket's scope includes the cluster's, and the cluster's includes all buckets."""
+    """Returns the record name prefixes that are relevant to a scope.
+
+    For a bucket, these cover the bucket and the cluster. For the cluster, they also cover every bucket.
+    """
     return (folder_of(scope), folder_of(Scope(framework=scope.framework))) if scope.bucket else (f"{scope.framework}/",)

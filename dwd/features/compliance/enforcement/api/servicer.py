@@ -228,7 +228,7 @@ async def plan(context: FeatureContext, scope: Scope) -> pb.FrameworkPlan:
         enabled=scope in Switches(texts).scopes,
         refuses=[pb.CheckPromise(check=check, promise=CHECKS[check].promise) for check in checks_of(scope.framework)],
         sets=[f"{floor.setting.name} = {floor.setting.kind.show(floor.bound)}" for floor in floors],
-        missing=[line async for line in _find_missing(context, scope)],
+        missing=[line async for line in _find_unmet_prerequisites(context, scope)],
     )
 
 
@@ -284,7 +284,7 @@ def _plan_disable(scope: Scope, snapshot: Snapshot) -> Plan:
     return Plan(version=snapshot.version, proposal=Proposal(CATALOGUE, texts, {_key(scope): ""}))
 
 
-async def _find_missing(context: FeatureContext, scope: Scope) -> AsyncIterator[str]:
+async def _find_unmet_prerequisites(context: FeatureContext, scope: Scope) -> AsyncIterator[str]:
     parts, checks = compliance_context(context), checks_of(scope.framework)
     if context.s3.scheme != "https":
         yield "S3 has no TLS on this node, so all requests are rejected: configure a certificate under [tls]"

@@ -24,7 +24,10 @@ from dwd.objects.s3client.core.requests import Request
 
 @frozen
 class AccessChecks:
-    """The access checks. `lockout_trial` counts one key's failures in isolation, and discards them afterward."""
+    """The probes and self-tests of the access checks.
+
+    `lockout_trial` opens a context that counts one key's failed sign-ins separately, and discards them on exit.
+    """
 
     view: ControlView
     clock: Clock
@@ -70,7 +73,10 @@ class AccessChecks:
         return None
 
     async def verify_break_glass(self, _scope: Scope) -> str:
-        """Tests that invalid emergency access is refused. The bucket name is impossible, so no access can result."""
+        """Tests that invalid emergency access is refused.
+
+        The request names a bucket that cannot exist, so it gives no access even if it is accepted.
+        """
         spec = {"bucket": NAME, "person": "canary", "reason": "a self-test", "seconds": EMERGENCY_SECONDS_MAX}
         proof = ""
         for wrong in ({"reason": ""}, {"seconds": EMERGENCY_SECONDS_MAX + 1}):

@@ -1,4 +1,4 @@
-"""Finds the buckets that a scope stands for."""
+"""Lists the buckets that a compliance scope covers, and picks a bucket for self-tests."""
 
 from __future__ import annotations
 
