@@ -26,13 +26,16 @@ _ONE = "audited"
 
 @frozen
 class Audited:
-    """The number of the last event that the audit log has."""
+    """The worker's cursor: the number of the last cluster event that was copied to the audit log."""
 
     event: int
 
 
 class EndedProtections:
-    """A worker on the control group's leader. It makes no remote call until a protection ends."""
+    """A worker on the control group's leader that writes an audit record whenever a protection ends.
+
+    It makes no remote call until then.
+    """
 
     name = "compliance.ends"
     idle_seconds = 10.0

@@ -1,7 +1,8 @@
-"""The check that all APIs run after authentication: it refuses what the enabled frameworks forbid.
+"""Rejects requests that the enabled frameworks forbid. Every API runs this check after authentication.
 
-Invariants: it decides from this node's memory, and asks the control group only before a refusal that may be stale.
-Operators' calls that touch no object need no grant and no assigned token, so nothing here can lock them out.
+Invariants: decisions use this node's cached state. The control group is consulted only before a refusal that may rest
+on stale state. An operator's call that touches no object needs no grant and no assigned token, so operators cannot be
+locked out.
 """
 
 from __future__ import annotations
@@ -42,7 +43,7 @@ _UNATTENDED = frozenset(
 """The methods that dwctl calls automatically. They do not count as a person's activity."""
 _READ_EFFECTS = frozenset({Effect.LIST, Effect.READ})
 _PRESENCE = "Admin/StatObject"
-"""Runbooks may call this method, to confirm that a restore worked."""
+"""The only read of protected objects that runbooks may make. They use it to confirm that a restore worked."""
 _BEYOND_ITS_KEY = "Admin/ListNeighbours"
 _UPLOADS = frozenset({"PutObject", "UploadPart", "put_blob"})
 _S3_DIGESTS = ("content-md5", "x-amz-trailer", *KIND_OF_HEADER)

@@ -1,4 +1,7 @@
-"""Defines the minimum settings that frameworks require. Enabling one applies them and blocks weaker values."""
+"""Defines the minimum settings that compliance frameworks require.
+
+Enabling a framework applies its minimums, and weaker values are then rejected.
+"""
 
 from __future__ import annotations
 

@@ -35,14 +35,17 @@ from dwd.net.middleware.request import Request
 from dwd.objects.core.names import KEY
 
 GRANTS_PER_PERSON_MAX = 50
-"""The limit for one bucket. Each request of that person scans these grants."""
+"""The maximum number of grants per person and bucket. It is limited because each request scans them all."""
 REVIEWED_KEPT = 300
-"""Older uses of emergency access remain only in the audit log."""
+"""The number of reviewed uses of emergency access to keep. Older uses remain only in the audit log."""
 REASON_CHARACTERS_MIN = 10
 
 
 class GrantStore:
-    """Answers access checks from memory. Changes raise the errors of a proposal to the control group."""
+    """Stores key assignments, grants and emergency access, and answers access checks from memory.
+
+    Methods that make changes raise whatever a proposal to the control group raises.
+    """
 
     def __init__(self, *, meta: MetaClient, clock: Clock, ring: Keyring) -> None:
         self._meta, self._clock = meta, clock

@@ -24,6 +24,9 @@ def is_under_a_framework(view: ControlView, bucket: str) -> bool:
 
 
 def refuse_signature_v2(view: ControlView, request: Request) -> None:
-    """Raises InvalidArgument for Signature Version 2 under any framework, also at the source of a copy."""
+    """Raises InvalidArgument if a request uses Signature Version 2 on a bucket with any framework enabled.
+
+    This also applies to the source bucket of a copy.
+    """
     if request.signature_v2 and is_under_a_framework(view, request.bucket):
         raise sigv2_error()

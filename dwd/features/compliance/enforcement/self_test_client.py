@@ -32,20 +32,22 @@ from dwd.objects.s3client.core.requests import Request as S3Request
 from dwd.objects.values import Caller
 
 NAME = "dwd:canary"
-"""No user, person or operator can have a name with a colon."""
+"""The identity that self-tests use. It cannot collide with a real name, because those cannot contain a colon."""
 PREFIX = ".dwd-canary/"
 HEADER = "x-dwd-canary"
 ATTEMPT_SECONDS = 15.0
 _OPERATOR = f"operator/{NAME}"
 
 AdminCall = Callable[[str, Mapping[str, object], bool], Awaitable[None]]
-"""Runs a method and its fields through the checks of the admin API, as the operator NAME. The method is executed only
-if the flag is True. Raises the error that refuses it.
+"""A callback that runs an admin API call through the API's checks, as the operator NAME.
+
+It takes the method, its fields, and whether to execute the method after the checks. If the call is refused, it raises
+that error.
 """
 
 
 class Persona(Enum):
-    """The identities of the client. Each has the rights of those before it."""
+    """The identities that a self-test can assume. Each also has the rights of the identities listed before it."""
 
     STRANGER = auto()
     """Sends unsigned requests."""
@@ -53,7 +55,7 @@ class Persona(Enum):
     PERSON = auto()
     """The key is assigned to a person."""
     GRANTED = auto()
-    """The person is custodian of the keys under PREFIX, for the purpose operations."""
+    """The person also has a grant for the keys under PREFIX, with role `custodian` and purpose `operations`."""
     OWNER = auto()
     """The bucket's own access rules allow this caller. Its writes must carry `If-Match`, so that they fail."""
 
@@ -76,7 +78,11 @@ class Answer:
     request_id: str = ""
 
     def require(self, expected: CheckId | str, what: str) -> str:
-        """Returns the proof that `what` was refused. Raises NotRefused, or Unavailable after an unrelated failure."""
+        """Checks that the request was refused with the expected error, and returns a sentence that says so.
+
+        `what` describes the request. Raises NotRefused if the request was admitted, or Unavailable after an unrelated
+        failure.
+        """
         if self.code == (REFUSAL + expected if isinstance(expected, CheckId) else expected):
             return f"{what} was rejected ({self.code})"
         if self.admitted:

@@ -27,7 +27,10 @@ from dwd.objects.context import Context
 
 ROWS_A_STEP, PAGES_A_STEP = 65_536, 200
 REPEAT_MS = DAY_MS
-"""The interval between searches that take several steps. A search of one step is repeated by every self-test."""
+"""The minimum interval between searches that take several steps.
+
+A search that finishes in a single step is instead repeated by every self-test.
+"""
 _PLAIN = (b"[]", f"[{FORMAT:02X}{Scheme.NONE:02X}]".encode())
 _UNFINISHED = "the search for unencrypted objects is still running"
 _WAIT = "wait for the search to finish"

@@ -1,4 +1,7 @@
-"""Lists the checks: what each promises, and which frameworks ask for it. Reports map paragraphs to these."""
+"""Lists the compliance checks, what each guarantees, and which frameworks require it.
+
+Reports map the paragraphs of each framework to these checks.
+"""
 
 from __future__ import annotations
 

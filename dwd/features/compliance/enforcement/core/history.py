@@ -11,7 +11,7 @@ from dwd.base.frozen import frozen
 CONFIRM_MS = 55_000
 """How often an unchanged status is rewritten, as proof that assessments still run."""
 GAP_MS = 120_000
-"""An older status is stale, and the time since it was written counts as a gap."""
+"""The age at which a stored status becomes stale. The time since it was written then counts as unassessed."""
 GAP_MS_OF_1_1 = 900_000
 NOBODY_LOOKED = "no assessment ran"
 NOT_ENABLED = "the framework was not enabled"
@@ -70,7 +70,10 @@ class ScopeStatus:
     looked_ms: int
     standings: tuple[CheckStatus, ...]
     valid_ms: int = GAP_MS_OF_1_1
-    """Daemons up to 1.1 omit this field, and confirm a status every 10 minutes."""
+    """How long the status stays valid without being confirmed.
+
+    Daemons up to 1.1 omit this field. They confirm a status only every 10 minutes, hence the long default.
+    """
 
     def is_stale(self, now_ms: int) -> bool:
         return now_ms - self.looked_ms > self.valid_ms

@@ -1,4 +1,4 @@
-"""Says which checks apply to which bucket, and makes the errors of their refusals."""
+"""Determines which compliance checks apply to each bucket, and builds the errors for refused requests."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ from dwd.base.settings.proposal import Texts
 from dwd.features.compliance.enforcement.core.catalogue import checks_of
 
 SCOPES_MAX = 200
-"""Each scope is assessed separately. For more buckets, enable the framework cluster-wide."""
+"""The maximum number of scopes (a framework on a bucket or the cluster), since each is assessed separately.
+
+To cover more buckets, enable the framework for the whole cluster.
+"""
 
 Guard = Mapping[CheckId, Framework]
 """The checks that apply to a bucket or the cluster, each with the first framework that requires it."""
