@@ -12,7 +12,7 @@ from typing import Protocol
 
 class Evictable(Protocol):
     def rest(self) -> None:
-        """Closes the files after the current work, without waiting."""
+        """Asks the state machine to close its files once its current work is done. Returns without waiting."""
         ...
 
 

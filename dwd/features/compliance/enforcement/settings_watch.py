@@ -1,6 +1,7 @@
-"""Compares the settings in this node's database with an authenticated baseline and the history after it.
+"""Detects settings that were edited directly in this node's database.
 
-Every node does so, because a direct edit may affect only one replica. A node reports any drift in a record.
+The stored settings must equal an authenticated snapshot, the baseline, with the later change history applied. Every
+node checks this, because a direct edit may affect only one replica. A node reports any difference in a record.
 """
 
 from __future__ import annotations
@@ -52,7 +53,7 @@ class Drift:
 class SettingsWatch:
     """A worker that detects direct database edits of settings.
 
-    `names` lists the real settings, since their table holds other values too.
+    `names` lists the settings to watch. The settings table also holds other values, which are ignored.
     """
 
     name = "compliance.settings"
@@ -156,7 +157,10 @@ class SettingsWatch:
         return split_key(row.name)[0] in self._names
 
     def _is_orphan(self, key: str, changed: Stamp | None = None) -> bool:
-        """Returns whether an override's node or bucket is gone. A bucket created after the change does not count."""
+        """Returns whether a per-node or per-bucket setting refers to a node or bucket that no longer exists.
+
+        A bucket of the same name that was created after `changed` counts as a different bucket.
+        """
         view, (_, scope) = self._meta.view, split_key(key)
         if scope.bucket and is_switch(key) and self._meta.version(CONTROL_GROUP) >= RECORDS_VERSION:
             return False

@@ -1,4 +1,7 @@
-"""Records that cannot be forged by editing the database: each stores the digest of its body as its secret."""
+"""Stores records that cannot be forged by editing the database.
+
+Each record carries an encrypted digest of its body, which is checked when the record is read.
+"""
 
 from __future__ import annotations
 

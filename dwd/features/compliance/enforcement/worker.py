@@ -1,4 +1,4 @@
-"""Assesses every scope, on the control leader. Its counts feed the alerts."""
+"""Periodically assesses every enabled framework, on the control group's leader, and counts violations for alerts."""
 
 from __future__ import annotations
 
