@@ -1,4 +1,4 @@
-"""dwctl compliance review: lists who has access, and attests or expires that access."""
+"""dwctl compliance review: lists who has access, and records whether each holder keeps or loses it."""
 
 from __future__ import annotations
 

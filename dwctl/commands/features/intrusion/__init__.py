@@ -1,1 +1,4 @@
-"""dwctl security: detected attacks, lockouts and the allow-list. `verbs` also adds the SIEM and scan commands."""
+"""dwctl security: shows detected attacks, and manages lockouts and the allow-list.
+
+The `verbs` module registers these commands, together with the SIEM and scan commands.
+"""

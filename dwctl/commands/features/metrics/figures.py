@@ -18,7 +18,7 @@ _COUNTS = ((1, ""), (1e3, "k"), (1e6, "M"), (1e9, "G"), (1e12, "T"))
 
 
 def choose_display_unit(value: float, unit: str) -> tuple[float, str]:
-    """Returns the size and the name of the unit that suits the value, such as (1024, " KiB/s")."""
+    """Chooses the unit in which to display `value`. Returns its divisor and suffix, such as (1024, " KiB/s")."""
     per = "/s" if unit.endswith("/s") else ""
     if unit == "s" and not value:
         return 1, " s"
@@ -46,7 +46,7 @@ def series_name(labels: Mapping[str, str]) -> str:
 
 
 def describe_aggregation(query: metrics_pb2.MetricQuery, step_seconds: int) -> str:
-    """Describes how the query reads the metric, such as "p99 over 1 min, by node"."""
+    """Describes how the query aggregates the metric, such as "p99 over 1 min, by node"."""
     how = f"p{query.quantile * 100:g}" if query.read == "quantile" else query.read
     over = "" if query.read == "value" else f" over {format_duration(query.window_seconds or step_seconds)}"
     return how + over + (f", by {', '.join(query.by)}" if query.by else "")
@@ -62,7 +62,10 @@ def values_of(series: metrics_pb2.MetricSeries, reply: metrics_pb2.QueryMetricsR
 
 
 def choose_step_seconds(seconds: int, points: int) -> int:
-    """Returns a step in seconds that yields at most `points` points and is a multiple of the history's resolution."""
+    """Chooses the interval between data points, in seconds, for a time range that is `seconds` long.
+
+    The interval gives at most `points` points. It is a multiple of the resolution at which the history is stored.
+    """
     wanted = max(1.0, seconds / max(1, points))
     slot = 10 if seconds <= 3 * 3_600 and wanted <= 120 else 60 if seconds <= 15 * 86_400 and wanted <= 3_600 else 3_600
     return math.ceil(wanted / slot) * slot

@@ -25,7 +25,7 @@ _TIME_STEPS = (
 
 @frozen
 class Curve:
-    """Evenly spaced values that span the plot. None marks a gap in the line."""
+    """One line of a plot. Its values are evenly spaced across the plot's width, and None marks a gap."""
 
     values: Sequence[float | None]
     style: str = ""
