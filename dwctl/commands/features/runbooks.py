@@ -251,9 +251,10 @@ def _summarize_dry_run(rehearsal: pb.RunbookRun) -> str:
 
 
 def _lint_or_raise(runbook: str, context: str | None, sink: Output, *, here: bool = False) -> pb.RunbookInfo:
-    """Validates a runbook and returns its description. `here` validates in this process instead of on the cluster.
+    """Validates a runbook and returns its description.
 
-    If the runbook has problems, prints them and raises InvalidArgument.
+    Validation runs on the cluster, or in this process if `here` is set. If the runbook has problems, prints them and
+    raises InvalidArgument.
     """
     if here:
         import dwd.node.features  # noqa: F401 - it registers what the features declare

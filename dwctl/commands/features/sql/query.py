@@ -89,7 +89,10 @@ def query(
 
 
 def _parse_parameters(words: list[str] | tuple[()]) -> dict[str, dict[str, object]]:
-    """Parses --param options into SqlValue fields by name. The node converts the values to their types."""
+    """Parses the --param options into a map from each parameter's name to the fields of its SqlValue message.
+
+    The values remain text. The node converts them to their types.
+    """
     parameters: dict[str, dict[str, object]] = {}
     for word in words:
         if (match := _PARAMETER.fullmatch(word)) is None:

@@ -1,7 +1,7 @@
 """Prints a query result as it arrives, in the requested output format.
 
-Invariants: only YAML holds a whole result in memory. Numbers keep all their digits. The output of a query that fails
-after its first rows is not well-formed.
+Invariants: only the YAML format holds a whole result in memory. Numbers keep all their digits. If a query fails after
+some rows were printed, the output is left malformed, so that it cannot pass for a complete result.
 """
 
 from __future__ import annotations
@@ -87,7 +87,7 @@ class _Plan(Printer):
 
 
 class _Lines(Printer):
-    """Reassembles chunks into complete lines."""
+    """A printer that reassembles the received chunks into complete lines before it handles them."""
 
     def __init__(self, sink: Output) -> None:
         super().__init__(sink)

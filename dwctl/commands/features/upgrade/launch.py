@@ -38,7 +38,7 @@ ReleaseArgument = Annotated[str, typer.Argument(help="The target release, such a
 
 @frozen
 class Rollout:
-    """How the nodes are upgraded."""
+    """The command-line options that control how the nodes are upgraded."""
 
     method: Annotated[
         Method | None, typer.Option(help="How nodes install the new release; default: as set in dwd.toml.")

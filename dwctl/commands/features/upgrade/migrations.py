@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 app = typer.Typer()
 LIST_SECONDS = 300.0
-"""This timeout is long because listing counts the rows of every group."""
+"""The timeout for listing migrations. It is long because the cluster counts the rows of every Raft group."""
 REHEARSE_SECONDS = 6 * 3600.0
 
 

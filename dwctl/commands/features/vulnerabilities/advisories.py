@@ -1,4 +1,4 @@
-"""dwctl security advisories: shows the nodes' self-scans and builds the offline advisory database."""
+"""dwctl security advisories: shows each node's own vulnerability scan, and builds the offline advisory database."""
 
 from __future__ import annotations
 
