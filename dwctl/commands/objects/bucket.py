@@ -301,7 +301,7 @@ def _describe_storage(bucket: admin_pb2.Bucket) -> list[str]:
 
 
 def _format_profile(bucket: admin_pb2.Bucket) -> str:
-    """Returns the bucket's profile, followed by the scheme that it currently resolves to if that differs."""
+    """Returns the bucket's redundancy profile, with the scheme in use if that differs, as in "auto (rs-4-2)"."""
     resolved = f" ({bucket.stored_as})" if bucket.stored_as not in {"", bucket.profile} else ""
     return f"{bucket.profile}{resolved}"
 

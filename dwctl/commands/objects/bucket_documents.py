@@ -1,4 +1,7 @@
-"""The options of `dwctl bucket set` that change S3 documents: versioning, object lock, lifecycle, CORS and policy."""
+"""Implements the options of `dwctl bucket set` that change a bucket's S3 configuration documents.
+
+These documents configure versioning, object lock, lifecycle, CORS and the bucket policy.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,7 @@ _STATES = ("enabled", "suspended")
 
 
 def build_documents(versioning: str, lock: str, files: Mapping[str, str]) -> dict[str, str]:
-    """Converts the options to S3 configuration documents, keyed by kind and in the order in which they are set.
+    """Converts the options to S3 configuration documents. Returns them by kind, in the order in which they are set.
 
     Raises InvalidArgument.
     """

@@ -22,7 +22,10 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import validation_pb2
 
 HEAD_BYTES_MAX = 1 * MIB
-"""How much of a file `rules test` sends. It covers the largest object that can be validated against a schema."""
+"""The maximum number of bytes of a file that `rules test` sends to the node.
+
+This is enough for the largest object that can be validated against a schema.
+"""
 
 app = typer.Typer(
     name="rules", help="Manage a bucket's object validation rules: show, set, unset, test.", no_args_is_help=True

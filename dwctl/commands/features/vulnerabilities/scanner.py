@@ -1,4 +1,7 @@
-"""Runs scans on this machine, where no cluster is needed. It is imported only when a scan runs."""
+"""Runs vulnerability scans on this machine, without needing a cluster.
+
+This module is imported only when a scan runs.
+"""
 
 from __future__ import annotations
 
