@@ -1,4 +1,4 @@
-"""dwctl migrate: moves a whole server into this cluster."""
+"""dwctl migrate: moves the users, policies, buckets and objects of a MinIO server into this cluster."""
 
 from __future__ import annotations
 

@@ -30,7 +30,10 @@ EXAMPLE = (
 
 @frozen
 class CopySpec:
-    """A copy between this machine and a bucket. `upward` means an upload. With `recursive`, `key` is a prefix."""
+    """Describes a copy between this machine and a bucket.
+
+    `upward` is true for an upload and false for a download. If `recursive` is set, `key` is a prefix.
+    """
 
     local: Path
     bucket: str

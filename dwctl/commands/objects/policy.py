@@ -108,7 +108,7 @@ def read_policy(file: str) -> str:
 
 
 def warn_of_absent_keys(sink: Output, keys: Sequence[str]) -> None:
-    """Warns that a policy uses condition keys that no request to dwd ever has."""
+    """Warns that a policy tests condition keys that dwd never sets on a request."""
     if keys:
         sink.note(f"warning: no request to dwd has {', '.join(keys)}, so such a condition always gives the same result")
 

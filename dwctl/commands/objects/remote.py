@@ -132,7 +132,7 @@ def read_authority(path: Path | None) -> bytes:
 
 
 def describe_remote_features(remote: remotes_pb2.RemoteInfo) -> str:
-    """Describes the features that probing found on the remote."""
+    """Describes the optional S3 features that the remote was found to support when it was probed."""
     return (", ".join(remote.supports) or "basic S3 only") if remote.probed else "not probed yet"
 
 

@@ -123,7 +123,10 @@ def delete(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
 
 
 def _parse_seconds(duration: str) -> int:
-    """Parses a duration and clamps it to fit the request field, so that the daemon can report the valid range."""
+    """Parses a duration into seconds, clamped to fit the request's field.
+
+    A duration that is out of range thus reaches the daemon, which reports the valid range.
+    """
     return min(max(parse_duration(duration), 1), 2**31) if duration else 0
 
 

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 DEFAULT = "default"
 REMOTE = "remote"
-"""Shown instead of a profile for a class whose data is stored on another S3 server."""
+"""The text shown instead of a profile for a storage class whose data is on another S3 server."""
 app = typer.Typer(no_args_is_help=True)
 
 
