@@ -156,9 +156,9 @@ def _show_plan(client: Client, plan: consensus_pb2.ChangeMembersReply, sink: Out
 
 
 def _follow_change(client: Client, change: consensus_pb2.ChangeMembersReply, sink: Output) -> None:
-    """Waits for a membership change that was already accepted.
+    """Waits until a membership change that the cluster has accepted is complete.
 
-    After an interrupt or a lost connection, it reports that the change continues.
+    If the user interrupts or the connection is lost, tells the user that the change continues in the background.
     """
     see = f"see `dwctl raft status {change.group} --watch`"
     try:

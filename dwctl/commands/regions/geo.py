@@ -35,7 +35,7 @@ COMPARE_SECONDS = 300.0
 """The timeout for one page of a comparison, which may need many round trips over a slow link."""
 WAIT_SECONDS_MIN = 0.5
 DIFFERENCES_MAX = 100
-"""The most differences listed for each bucket and region."""
+"""The maximum number of differences listed for each bucket and region."""
 _HEALTHY_STATES = frozenset({"current", "sending", "throttled", "waiting"})
 
 BucketArgument = Annotated[str, typer.Argument(help="Only this bucket.", show_default=False)]
@@ -246,9 +246,10 @@ def _merge_comparison(total: geo_pb2.BucketComparison, earlier: geo_pb2.BucketCo
 
 
 def _describe_pending(reply: geo_pb2.CompareRegionsReply, began_unix_ms: int) -> str:
-    """Describes the first region error or unreplicated change in the reply. Returns an empty string if there is none.
+    """Describes what `dwctl geo sync --wait` is still waiting for, or returns an empty string if the wait is over.
 
-    Writes after `began_unix_ms` are ignored, because otherwise a busy bucket would never finish.
+    The text names the first region error or unreplicated change in the reply. Writes after `began_unix_ms` are ignored,
+    because otherwise the wait for a busy bucket would never end.
     """
     for pair in reply.comparisons:
         if pair.trouble:

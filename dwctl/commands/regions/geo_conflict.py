@@ -272,7 +272,10 @@ def strategy(
 def _resolve_all(
     client: Client, sink: Output, requests: list[pb.ResolveConflictRequest], *, bulk: bool, more: bool, dry_run: bool
 ) -> None:
-    """Resolves the conflicts in order and prints each result. With `bulk`, it continues after rejections."""
+    """Resolves the conflicts in order and prints each result.
+
+    If `bulk` is set, a rejected request does not stop the remaining requests.
+    """
     results: list[tuple[str, str, str]] = []
     rejected = 0
     for request in requests:
