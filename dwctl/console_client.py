@@ -1,4 +1,4 @@
-"""Sends device-flow sign-in requests to a node's web console."""
+"""Sends the sign-in requests of the OAuth device flow to a node's web console."""
 
 from __future__ import annotations
 

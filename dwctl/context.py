@@ -1,4 +1,5 @@
-"""Selects the cluster for a command: `--context`, then `DWCTL_CLUSTER`, then the current context.
+"""Selects the cluster that a command connects to. `--context` takes precedence, then the variable `DWCTL_CLUSTER`, then
+the current context.
 
 A context is a cluster.json with node addresses and the path of the operator's certificate. Each named context is a file
 `NAME.json` under `$XDG_CONFIG_HOME/dwctl/contexts` that points to a cluster.json. The file `current` beside that

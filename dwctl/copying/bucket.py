@@ -25,7 +25,7 @@ class Listed:
 
 
 class Bucket:
-    """The objects below a prefix."""
+    """The bucket's side of a copy: lists and looks up the objects under one key prefix."""
 
     def __init__(self, nodes: Nodes, name: str, prefix: str) -> None:
         self.nodes, self.name, self.prefix = nodes, name, prefix

@@ -28,7 +28,10 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import bulk_pb2
 
 RANGE_BYTES = 64 * MIB
-"""The bytes read per call, so that each range has its own deadline and retries."""
+"""The maximum number of bytes downloaded in one call.
+
+A large object is read in ranges of this size, so that each range has its own deadline and retries.
+"""
 
 
 @frozen
@@ -151,7 +154,10 @@ class Download:
 
     @contextmanager
     def _open_partial(self, item: Item, *, keep: bool) -> Iterator[BinaryIO]:
-        """Opens the item's partial file and renames it on success. With `keep`, partial data survives a failure."""
+        """Opens the temporary file for a download, and gives the file its final name on success.
+
+        If `keep` is set, a failure leaves the data received so far in place, so that the next run can resume.
+        """
         *parents, name = split_safe_path(item.path)
         hidden = partial_name(name)
         with (
@@ -188,7 +194,10 @@ def _lock(file: BinaryIO, parent: int, name: str) -> None:
 
 
 def _read_mode(parent: int, name: str) -> int | None:
-    """Returns the mode of the file being replaced, if any, so that a private file stays private."""
+    """Returns the permission bits of the file that a download replaces, or None if there is no such file.
+
+    The new file gets the same bits, so that a private file stays private.
+    """
     with suppress(FileNotFoundError):
         return os.stat(name, dir_fd=parent, follow_symlinks=False).st_mode & 0o777
     return None

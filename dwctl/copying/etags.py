@@ -1,4 +1,8 @@
-"""Computes a file's S3 ETag: its MD5, or for multipart objects the MD5 of the part MD5s plus the part count."""
+"""Computes the S3 ETag of a local file.
+
+The ETag of a single-part object is its MD5. That of a multipart object is the MD5 of the parts' MD5s, followed by the
+number of parts.
+"""
 
 from __future__ import annotations
 

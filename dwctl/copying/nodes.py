@@ -24,7 +24,10 @@ BYTES_PER_SECOND_MIN = 64 * KIB
 
 
 def seconds_for(size: int) -> float:
-    """Returns a timeout for a call that transfers `size` bytes. Only programs written for 1.2 use this function."""
+    """Returns the timeout in seconds for a call that transfers `size` bytes.
+
+    This function is kept only for programs that were written for release 1.2.
+    """
     return CALL_SECONDS + size / BYTES_PER_SECOND_MIN
 
 

@@ -12,7 +12,10 @@ from dwd.base.errors import Conflict, Corrupt, DwError, InvalidArgument, NotFoun
 
 NAMED_MAX = 10
 TROUBLES_MAX = 1_000
-"""The copy ends after more than this many files have failed, because the failures probably have a common cause."""
+"""The maximum number of files that may fail before the copy is aborted.
+
+So many failures probably have a common cause.
+"""
 _PER_FILE_ERRORS = (Conflict, Corrupt, InvalidArgument, NotFound, PermissionDenied)
 _FATAL_CODES = frozenset({"objects.no_such_bucket", "remote.no_such_bucket", "access.role"})
 _DISK_FULL = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EROFS})
@@ -85,7 +88,7 @@ class CopyProgress:
 
 
 class Meter:
-    """Reports one file's bytes to `CopyProgress`. Each byte counts once, however often it is sent."""
+    """Reports the progress of one file to `CopyProgress`. Bytes that are sent again are not counted twice."""
 
     def __init__(self, tally: CopyProgress) -> None:
         self._tally = tally

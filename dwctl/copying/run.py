@@ -85,9 +85,10 @@ def run(
 def apply_batch_results(
     due: list[Item], results: Iterable[BulkResult], tally: CopyProgress, take: Callable[[Item, BulkResult], None]
 ) -> None:
-    """Passes each successful batch result to `take`.
+    """Handles the reply to a batch request, calling `take` for each item that succeeded.
 
-    Leaves the items with retryable errors in `due`, and raises the first of those errors.
+    Afterward, `due` contains only the items that failed with a retryable error. The first such error is raised, so that
+    the caller retries those items.
     """
     retryable: dict[Item, DwError] = {}
     for item, result in zip(due, results, strict=True):

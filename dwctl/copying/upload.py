@@ -31,9 +31,10 @@ if TYPE_CHECKING:
 M = TypeVar("M")
 
 PART_BYTES = 64 * MIB
-"""The multipart threshold and the part size, which bounds the data resent after an interruption.
+"""The part size of multipart uploads. A file larger than this is uploaded in parts.
 
-Parts are larger if a file would otherwise need more than PARTS_MAX.
+The size limits how much data is sent again after an interruption. Parts are larger if a file would otherwise need more
+than PARTS_MAX parts.
 """
 PARTS_MAX = 10_000
 
@@ -42,7 +43,7 @@ PARTS_MAX = 10_000
 class Upload:
     """Copies files from a directory to a bucket.
 
-    If `only` is set, just that file is copied, and the bucket's prefix is its full key.
+    If `only` is set, just that file is copied, and `bucket.prefix` is used as the object's full key.
     """
 
     tree: Tree
@@ -199,9 +200,10 @@ class Sending:
         return self._digest.hexdigest()
 
     def _generate_messages(self, head: M, wrap: Callable[[bytes], M]) -> Iterator[M]:
-        """Yields the request messages.
+        """Yields the request messages: `head`, then one message for each chunk of the file.
 
-        On a read error it saves the error, which gRPC would swallow, and ends early. The node then stores nothing.
+        gRPC would swallow a read error raised here, so the error is saved for `send` and the stream ends early. The
+        node then stores nothing.
         """
         yield head
         position = self._start
