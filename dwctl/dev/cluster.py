@@ -25,7 +25,10 @@ if TYPE_CHECKING:
 READY_SECONDS = 60.0
 SETTLE_SECONDS = 120.0
 SHARD_SECONDS = 1.0
-"""Extra timeout per shard, for a loaded machine to create the shard's replica on each node."""
+"""The time added to startup timeouts for each additional shard.
+
+A busy machine needs this time to create the shard's replica on each node.
+"""
 POLL_SECONDS = 0.15
 SETTLE_POLL_SECONDS = 0.25
 JOINS_AT_ONCE = 5
@@ -63,9 +66,10 @@ def start_cluster(
     founding: Sequence[str] = (),
     supervision: Supervision | None = None,
 ) -> dict[str, Any]:
-    """Starts the cluster, and returns cluster.json once every node serves S3 and data can be placed.
+    """Starts the cluster, and waits until every node serves S3 and can store data. Returns the content of cluster.json.
 
-    `command` runs each daemon, which lets tests inject faults. `founding` holds extra options for `dwd init`.
+    `command` replaces the command line that starts each daemon, which lets tests inject faults. `founding` holds extra
+    options for `dwd init`.
     """
     folder.root.mkdir(parents=True, exist_ok=True)
     if folder.plan.exists():
@@ -114,7 +118,10 @@ def start_or_resume(folder: DevFolder, node: DevNode, command: Sequence[str] = (
 
 
 def initialise(folder: DevFolder, plan: Plan, first: DevNode, report: Report, founding: Sequence[str] = ()) -> None:
-    """Runs `dwd init` on the first node. An incomplete attempt is discarded, since no node can have joined it."""
+    """Creates the cluster by running `dwd init` on the first node.
+
+    The files of an earlier, incomplete attempt are deleted. This is safe because no node can have joined that cluster.
+    """
     if (folder.operator / "s3.json").exists():
         return
     report(f"creating cluster {plan.cluster}")
@@ -161,7 +168,7 @@ def join_all(folder: DevFolder, newcomers: list[DevNode], report: Report, comman
 
 
 def scaled_timeout(seconds: float, shards: int) -> float:
-    """Returns the timeout for a cluster with this many shards, given `seconds` for a single shard."""
+    """Extends `seconds`, the timeout for a cluster with one shard, to suit a cluster with `shards` shards."""
     return seconds + (shards - 1) * SHARD_SECONDS
 
 
@@ -200,7 +207,10 @@ def _check_running(folder: DevFolder, nodes: list[DevNode]) -> None:
 
 
 def is_ready(node: DevNode) -> bool:
-    """Returns whether the node has started and its S3 listener responds. A failed-over node responds with 503."""
+    """Returns whether the node has started and its S3 listener responds.
+
+    A node that was failed over responds with 503, and also counts as ready.
+    """
     if not has_started(node.admin):
         return False
     status = fetch_http_status(node.s3, "/")
@@ -324,7 +334,10 @@ def node_id(folder: DevFolder, name: str) -> str:
 
 
 def write_cluster(folder: DevFolder, plan: Plan) -> dict[str, Any]:
-    """Writes the current endpoints, keys and PIDs to cluster.json. Only its owner can read it, as it holds a secret."""
+    """Writes the current endpoints, keys and PIDs to cluster.json, and returns the content.
+
+    The file holds a secret key, so only its owner can read it.
+    """
     key = read_key(folder)
     trust = {"ca_bundle": str(folder.s3_certificate.resolve())} if folder.s3_certificate.exists() else {}
     endpoints = [f"{'https' if trust else 'http'}://{node.s3}" for node in plan.nodes]

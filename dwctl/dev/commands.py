@@ -349,7 +349,10 @@ def format_restore_summary(document: Mapping[str, Any]) -> str:
 
 
 def wait_restored(folder: DevFolder, report: Report) -> dict[str, Any]:
-    """Returns the record of the restore once it is verified. Raises DwError if it failed or did not start."""
+    """Waits until the backup is restored and verified, and returns the restore's record.
+
+    Raises DwError if the restore failed or did not start.
+    """
     with connected(read_cluster(folder.cluster)) as client:
         report("waiting for the restore to start")
         job, stage = _wait_for_restore_job(client, folder), ""

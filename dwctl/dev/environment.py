@@ -1,4 +1,4 @@
-"""dwctl dev env: the endpoint and the key of a development cluster, in the form that each S3 client reads."""
+"""dwctl dev env: prints a development cluster's endpoint and access key in the format that an S3 client needs."""
 
 from __future__ import annotations
 
@@ -51,10 +51,10 @@ def env(
 
 
 def _read_s3_settings(outermost: Path, chosen: Path) -> dict[str, str]:
-    """Reads the S3 endpoint and access key of the cluster whose cluster.json is `chosen`.
+    """Reads the S3 endpoint and access key of a development cluster. Raises InvalidArgument.
 
-    The settings are read from `outermost`, which for a region is the cluster.json of its federation. Raises
-    InvalidArgument.
+    `chosen` is the path of the cluster's cluster.json. `outermost` is the file that holds the settings: if the cluster
+    is a region, it is the federation's cluster.json.
     """
     try:
         document = json.loads(outermost.read_text())

@@ -21,7 +21,10 @@ from dwd.base.escaping import quote_for_shell
 from dwd.base.frozen import frozen
 
 RELAY = "_relay"
-"""The node name under which the relay between regions is started and stopped. No region can have this name."""
+"""The name of the relay process, which forwards traffic between regions.
+
+The relay is started and stopped like a node with this name. No region can have this name.
+"""
 USUAL_NAMES = ("eu", "us", "ap", "sa", "af")
 REGIONS_MAX = len(USUAL_NAMES)
 LISTENERS = 4
@@ -43,7 +46,10 @@ class FederationSpec:
 
 @frozen
 class FederationPlan:
-    """The regions and the relay's control port. The first region creates the federation."""
+    """The saved plan of a development federation: its regions and the relay's control port.
+
+    The first region creates the federation, and the others join it.
+    """
 
     regions: tuple[str, ...]
     witness: str

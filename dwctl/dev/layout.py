@@ -30,7 +30,11 @@ ENV_PORTS = "DWCTL_DEV_PORTS"
 PORTS = range(20_000, 32_000)
 """The default range of listen ports. It lies below the ephemeral ports, so a stopped node's ports stay free."""
 _places = itertools.count(os.getpid() * 97)
-"""The next position to try in the port range. It starts from the PID and only advances, to avoid collisions."""
+"""A counter that gives the next position to try in the port range.
+
+Its start depends on the PID, so that concurrent processes try different ports. It only advances, so that successive
+calls do too.
+"""
 
 
 @frozen
@@ -169,7 +173,10 @@ def load_plan(folder: DevFolder) -> Plan:
 
 
 def _apply_configured_addresses(folder: DevFolder, node: DevNode) -> DevNode:
-    """Applies the addresses in the node's dwd.toml. An unreadable file is ignored, since the daemon reports it."""
+    """Returns `node` with the listen addresses from its dwd.toml, which the user may have edited.
+
+    An unreadable file is ignored, because the daemon reports that problem.
+    """
     try:
         listen = tomllib.loads(read_text(folder.config(node.name))).get("listen", {})
         fields = {key: str(listen[key]) for key in ("grpc", "s3", "admin", "advertise") if listen.get(key)}
@@ -223,7 +230,7 @@ def make_plan(
 
 
 def assign_sql_ports(folder: DevFolder, plan: Plan) -> Plan:
-    """Gives each node a port for clients of PostgreSQL, unless it has one."""
+    """Assigns a PostgreSQL listener port to each node that has none, and saves the plan."""
     ports = zip(plan.nodes, free_ports(len(plan.nodes)), strict=True)
     plan = replace(plan, nodes=tuple(replace(node, sql=node.sql or f"127.0.0.1:{port}") for node, port in ports))
     write_plan(folder, plan)
@@ -237,9 +244,10 @@ def write_plan(folder: DevFolder, plan: Plan) -> None:
 
 
 def free_ports(count: int, *, supervised: bool = False) -> list[int]:
-    """Returns unused loopback ports. Raises Busy or InvalidArgument.
+    """Finds `count` unused loopback ports. Raises Busy or InvalidArgument.
 
-    With `supervised`, each port plus SUPERVISOR_PORT_OFFSET is also free, for the node's supervisor.
+    If `supervised` is set, the port that lies SUPERVISOR_PORT_OFFSET above each returned port is unused too. The node's
+    supervisor needs that port.
     """
     ports, offsets = _read_port_range(), (0, SUPERVISOR_PORT_OFFSET) if supervised else (0,)
     chosen: list[int] = []
@@ -355,7 +363,7 @@ def _format_tls(folder: DevFolder, node: DevNode, listener: str) -> list[str]:
 
 
 def _format_devices(data: Path, devices: int) -> list[str]:
-    """Returns the device sections. A single device is the default and needs none."""
+    """Returns the device sections of dwd.toml. A node with one device needs none, because that is the default."""
     if devices == 1:
         return []
     paths = [data / "devices" / f"d{number}" for number in range(devices)]

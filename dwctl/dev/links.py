@@ -1,7 +1,7 @@
-"""Sets the fault rules that the relay applies to links between development regions.
+"""Sets the fault rules for links between development regions. A relay process forwards the traffic and applies them.
 
-The rules are in a file, so only the directory's owner can change them. The relay reloads it on each connection to its
-control port, then replies with byte counts. A reply therefore means that the rules are in effect.
+The rules are in a file, so only the directory's owner can change them. On each connection to its control port, the
+relay reloads that file and then replies with byte counts. A reply therefore means that the rules are in effect.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The live view of `dwctl dev run`: what the cluster does, refreshed every second."""
+"""Shows the live cluster status of `dwctl dev run`, refreshed every second."""
 
 from __future__ import annotations
 
