@@ -181,7 +181,7 @@ class Stored(Protocol):
 
 
 class Sending:
-    """One attempt to stream a byte range of a file. It reports each new position to `heard`."""
+    """One attempt to upload a byte range of a file. After each chunk, it calls `heard` with the file position."""
 
     def __init__(self, source: Source, start: int, size: int, heard: Callable[[int], None]) -> None:
         self._source, self._start, self._size, self._report_position = source, start, size, heard

@@ -25,10 +25,7 @@ if TYPE_CHECKING:
 READY_SECONDS = 60.0
 SETTLE_SECONDS = 120.0
 SHARD_SECONDS = 1.0
-"""The time added to startup timeouts for each additional shard.
-
-A busy machine needs this time to create the shard's replica on each node.
-"""
+"""The time added to startup timeouts per extra shard. A busy machine needs it to create the shard's replicas."""
 POLL_SECONDS = 0.15
 SETTLE_POLL_SECONDS = 0.25
 JOINS_AT_ONCE = 5
@@ -207,10 +204,7 @@ def _check_running(folder: DevFolder, nodes: list[DevNode]) -> None:
 
 
 def is_ready(node: DevNode) -> bool:
-    """Returns whether the node has started and its S3 listener responds.
-
-    A node that was failed over responds with 503, and also counts as ready.
-    """
+    """Returns whether the node has started and its S3 listener responds. A failed-over node's 503 counts too."""
     if not has_started(node.admin):
         return False
     status = fetch_http_status(node.s3, "/")
