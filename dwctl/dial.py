@@ -33,8 +33,9 @@ _SILENT = {grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED}
 class Answering:
     """A node that responded to the probe.
 
-    `epoch` is its recovery epoch: 0 if there was no recovery, or -1 if the probe returned an error. `authorities` holds
-    the trusted CA certificates (PEM) from the control group, or is empty if unknown.
+    `epoch` is the node's recovery epoch, which increases when the cluster is recovered from a lost quorum. It is 0 if
+    there was no recovery, and -1 if the probe returned an error. `authorities` holds the trusted CA certificates (PEM)
+    from the control group, or is empty if they are unknown.
     """
 
     address: str
@@ -42,13 +43,13 @@ class Answering:
     epoch: int
     authorities: bytes = b""
     stale: bool = False
-    """Whether the node rejects most calls with meta.control_stale."""
+    """Whether the node's copy of the control state is stale. It then rejects most calls with meta.control_stale."""
     version: str = ""
     """The node's release, or empty if it was not reported."""
 
 
 class Dial:
-    """Probes `addresses` and owns the resulting channels until `close`."""
+    """Probes node addresses to find a node that responds. Its gRPC channels stay open until `close` is called."""
 
     def __init__(
         self, addresses: Sequence[str], credentials: grpc.ChannelCredentials, options: Sequence[tuple[str, Any]]
@@ -112,7 +113,7 @@ class Dial:
         self._send_probe(address, wait=False)
 
     def _send_probe(self, address: str, *, wait: bool) -> None:
-        """Sends a cheap probe RPC. With `wait`, it waits for a listener instead of failing immediately."""
+        """Sends a cheap probe RPC. If `wait` is set, the RPC waits until the node listens, instead of failing."""
         stub: Any = consensus_pb2_grpc.ConsensusStub(self._channels[address])
         call = stub.TellEpoch.future(consensus_pb2.TellEpochRequest(), timeout=CONNECT_SECONDS, wait_for_ready=wait)
         call.add_done_callback(lambda call: self._events.put((address, call)))

@@ -39,9 +39,10 @@ class Withheld(Exception):
 
 
 def stop_if_dry_run(request: Message | Iterator[Message]) -> None:
-    """Raises Withheld in a dry run. For a stream, it shows the first message, which describes the upload.
+    """Stops a dry run before `request` is sent, by raising Withheld with a description of the request.
 
-    Raises InvalidArgument if --plan was given but no job plan has matched it.
+    A streamed request is described by its first message, which names the upload. Raises InvalidArgument if --plan was
+    given but no job plan has matched it.
     """
     if current().plan and not current().plan_matched:
         raise InvalidArgument("dwctl.no_plan", "this command starts no job, so it has no plan", hint="omit --plan")

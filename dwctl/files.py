@@ -15,7 +15,10 @@ BAD_FILE = "dwctl.file"
 
 @contextmanager
 def replace_atomically(path: Path, *, mode: int = 0o644) -> Iterator[BinaryIO]:
-    """Yields a stream that atomically replaces `path` on success. The file has `mode` from its creation."""
+    """Yields a temporary file for writing, which atomically replaces `path` if the `with` block succeeds.
+
+    The file is created with the permissions `mode`, so it never has wider ones.
+    """
     scratch = path.parent / f".{path.name}.{os.getpid()}"
     scratch.unlink(missing_ok=True)
     try:

@@ -1,4 +1,4 @@
-"""Renders answers for scripts: JSON, YAML, CSV, and the bare names that --quiet prints."""
+"""Formats command results for scripts: as JSON, YAML or CSV, or as the bare values that --quiet prints."""
 
 from __future__ import annotations
 
@@ -9,7 +9,10 @@ from decimal import Decimal
 from typing import Any
 
 SCHEMA_VERSION = 1
-"""This version increases when a document's field is removed or changes its meaning, but not when one is added."""
+"""The schema version of JSON and YAML output.
+
+It increases when a field is removed or changes its meaning, but not when a field is added.
+"""
 HANDLES = ("id", "job", "token", "secret")
 """The fields that --quiet prints for a single result.
 
@@ -47,7 +50,7 @@ def _to_plain_data(value: object) -> object:
 
 
 def csv_lines(rows: Iterable[Sequence[str]]) -> str:
-    """Returns the rows, quoted as in RFC 4180. Lines end as is usual on Unix."""
+    """Formats the rows as CSV, with the quoting of RFC 4180 and Unix line endings."""
     import csv
 
     lines = []

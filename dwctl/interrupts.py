@@ -10,7 +10,7 @@ from types import FrameType
 
 @contextmanager
 def interrupt_on_termination() -> Iterator[None]:
-    """SIGTERM and SIGHUP (the terminal went away) raise KeyboardInterrupt inside the block."""
+    """Makes SIGTERM and SIGHUP (a closed terminal) raise KeyboardInterrupt inside the `with` block."""
     before = {number: signal.signal(number, _interrupt) for number in (signal.SIGTERM, signal.SIGHUP)}
     try:
         yield

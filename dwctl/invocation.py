@@ -32,7 +32,7 @@ class Invocation:
 
     form: Form = Form.PEOPLE
     raw_csv: bool = False
-    """Whether to leave formula-like CSV cells unescaped, for programs."""
+    """Whether CSV cells that look like spreadsheet formulas are left unescaped, for programs to read."""
     dry_run: bool = False
     """Whether to stop before the first change. It applies to commands without their own dry run."""
     plan: str = ""
@@ -45,7 +45,7 @@ class Invocation:
     csv_header: list[str] = field(default_factory=list)
     """The last CSV header printed, so that streamed rows do not repeat it."""
     warned: set[str] = field(default_factory=set)
-    """The release warnings already printed, so that reconnecting does not repeat them."""
+    """The warnings about node releases that were already printed, so that reconnecting does not repeat them."""
 
     def deadline(self, otherwise_seconds: float = math.inf) -> float:
         """Returns the monotonic deadline for a wait that starts now, using --timeout if it was given."""

@@ -46,20 +46,20 @@ PaceOption = Annotated[int, typer.Option(min=0, max=100, help="Seconds to pause 
 More = Callable[[str], Mapping[str, object]]
 """A callback that takes a finished job's ID, and returns extra fields for the command's JSON output."""
 WATCH_SECONDS = 15.0
-"""How often a watch is restarted. This detects a node that hangs with its connection open."""
+"""How often the WatchJob stream is reopened. Reopening detects a node that hangs with its connection open."""
 LOOK_SECONDS_MIN = 1.0
 """The minimum time a node gets to report the job's status, even with `--timeout 0s`."""
 AGAIN_SECONDS = 1.0
 """The delay before trying another node."""
 SILENT_SECONDS_MAX = 120.0
-"""How long to keep following while no node responds. The job itself continues."""
+"""How long dwctl keeps trying to watch a job while no node responds. The job continues if dwctl gives up."""
 OVERTAKEN = frozenset({"job.plan_changed", "upgrade.under_way"})
 """The error codes of a job that failed because another operator made a conflicting change first."""
 
 
 @frozen
 class JobOptions:
-    """How a job is started and followed."""
+    """The command-line options that control how a job is started, and whether dwctl waits for it."""
 
     dry_run: DryRunFlag = False
     force: ForceFlag = False
@@ -85,12 +85,13 @@ def run_job(
     more: More | None = None,
     destroys: str = "",
 ) -> jobs_pb2.JobInfo | None:
-    """Shows the plan, confirms it, and runs the job. Returns the finished job, or None after a dry run.
+    """Shows a job's plan, asks for confirmation, and runs the job. Returns the finished job, or None after a dry run.
 
-    If `destroys` names a resource, the operator must type that name to confirm.
+    If `destroys` names a resource, the operator must type that name to confirm. With --no-wait, prints the job's ID and
+    raises typer.Exit.
 
-    Besides planning and start errors, it raises DwError on failure, Conflict on cancellation, and OutcomeUnknown if no
-    node responds. Without `wait`, it prints the ID and raises typer.Exit.
+    Errors from planning or starting the job propagate. Raises DwError if the job fails, Conflict if it is canceled, and
+    OutcomeUnknown if no node responds.
     """
     request = client.jobs_pb.StartJobRequest(
         kind=kind, arguments=prepare_job_arguments(kind, arguments, sink), force=flags.force
@@ -226,7 +227,7 @@ def follow_job(client: Client, sink: Output, job: str) -> jobs_pb2.JobInfo:
 
 
 def print_job_result(job: jobs_pb2.JobInfo, sink: Output, more: More | None = None) -> jobs_pb2.JobInfo:
-    """Prints a finished job's result. Raises like `require_done`."""
+    """Prints a finished job's result. If the job did not succeed, raises the error of `require_done` instead."""
     require_done(job)
     document = {**as_document(job), **(more(job.job) if more else {})}
     sink.value(document, f"{job.job} done" + (f": {job.result}" if job.result else ""))

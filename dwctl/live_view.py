@@ -1,6 +1,6 @@
 """Implements --watch: polls whichever node answers, and redraws the page.
 
-The view matters most while nodes fail, so it survives the loss of the node that it polls.
+If the polled node fails, another node is used, because operators need the view most while nodes are failing.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ def poll_cluster(
 
 
 def print_and_skip_errors(sink: Output, answers: Iterator[Answer | DwError]) -> Iterator[Answer]:
-    """Yields the answers, and prints the errors between them."""
+    """Yields the successful results in `answers`. Errors are printed instead of yielded."""
     for answer in answers:
         if isinstance(answer, DwError):
             sink.error(answer)
@@ -62,8 +62,10 @@ def print_and_skip_errors(sink: Output, answers: Iterator[Answer | DwError]) -> 
 
 
 def show(console: Console, answers: Iterator[Answer | DwError], draw: Callable[[Answer, int], RenderableType]) -> None:
-    """Redraws in place until interrupted. `draw` receives the number of lines available. While no node answers, the
-    last page stays below a notice.
+    """Shows a page on the terminal, and redraws it for each new answer until the user interrupts.
+
+    `draw` receives the answer and the number of lines available. While no node responds, the last page stays visible
+    below a notice.
     """
     from rich.console import Group
     from rich.live import Live

@@ -25,7 +25,7 @@ from dwd.base.version import VERSION
 
 INTERRUPTED = 130
 PIPE_CLOSED = 141
-"""Shells use these exit codes: 128 plus the number of SIGINT or SIGPIPE."""
+"""The exit codes after Ctrl-C and after a closed pipe. As in shells, each is 128 plus the signal's number."""
 COLLECT_AFTER_OBJECTS = 100_000
 """The garbage collector's threshold. Startup allocates fewer objects than this, so it triggers no collection."""
 GROUPS = {
@@ -119,7 +119,7 @@ VERBS = {
     "apply": "dwctl.commands.features.apply.apply",
     "completion": "dwctl.commands.completion",
 }
-"""The top-level commands. Each module defines a function of that name and an EXAMPLE."""
+"""Maps each top-level command to its module. The module defines a function named like the command, and EXAMPLE."""
 HEADINGS = {
     "Everyday": ("status", "top", "doctor", "why", "events", "alert", "node", "bucket", "object", "console"),
     "Cluster": ("cluster", "device", "layout", "topology", "heal", "scrub", "shard", "raft", "upgrade", "settings"),
@@ -130,9 +130,12 @@ HEADINGS = {
     "Security and compliance": ("security", "audit", "compliance", "incident", "validate"),
     "Scripting and development": ("export", "diff", "apply", "context", "login", "wait", "completion", "dev"),
 }
-"""How `dwctl --help` lists the commands."""
+"""The section headings of `dwctl --help`, with the commands listed under each."""
 OVERVIEW = {"--help", "-h", "--version"}
-"""First arguments that need only the list of groups, so no group is imported."""
+"""The options that need only the names of the command groups.
+
+If the command line starts with one of these options, the groups' subcommands are not loaded.
+"""
 VersionFlag = Annotated[
     bool,
     typer.Option(

@@ -1,4 +1,7 @@
-"""Finds the text of a topic in the manual. A wheel holds a copy of docs/, so no checkout and no network is needed."""
+"""Looks up help topics in the manual.
+
+The installed package includes a copy of docs/, so neither a source checkout nor a network is needed.
+"""
 
 from __future__ import annotations
 

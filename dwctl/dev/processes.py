@@ -46,10 +46,10 @@ def _build_run_command(folder: DevFolder) -> list[str]:
 
 
 def run_daemon_command(*arguments: str, stdin: str = "", supervision: Supervision | None = None) -> str:
-    """Runs a short `dwd` command and returns its output. Raises DwError with its message on failure.
+    """Runs a short `dwd` command and returns its output. If the command fails, raises DwError with its message.
 
-    Pass secrets through `stdin`, because any user can see arguments. With `supervision`, the cluster's initial release
-    runs the command.
+    Pass secrets through `stdin`, because any user can see arguments. If `supervision` is given, the command uses the
+    dwd release that the cluster was created with.
     """
     command = daemon(*arguments)
     if supervision is not None:
@@ -86,7 +86,10 @@ def live_pid(folder: DevFolder, name: str) -> int | None:
 
 
 def recover_pid_files(folder: DevFolder, names: list[str]) -> None:
-    """Writes missing PID files for running daemons whose launcher was killed before it could write them."""
+    """Finds running daemons that have no valid PID file, and writes that file.
+
+    The file is missing if dwctl was killed just after it started the daemon.
+    """
     missing = {str(folder.config(n).resolve()).encode(): n for n in names if live_pid(folder, n) is None}
     for entry in Path("/proc").glob("[0-9]*") if missing else ():
         try:
@@ -167,7 +170,10 @@ def _reap() -> None:
 
 
 def stop(folder: DevFolder, names: list[str]) -> list[str]:
-    """Sends SIGTERM and SIGCONT, then SIGKILL after a timeout. Returns the names that needed SIGKILL."""
+    """Stops the daemons, and returns the names of those that needed SIGKILL.
+
+    Each daemon gets SIGTERM, and SIGCONT in case it is paused. SIGKILL follows after STOP_SECONDS.
+    """
     recover_pid_files(folder, names)
     for name in names:
         _signal_if_running(folder, name, signal.SIGTERM)

@@ -20,15 +20,16 @@ from dwd.runtime.tcp_proxy import PIECE_BYTES_MAX, Shaper, forward
 
 HOST = "127.0.0.1"
 PIECES_MAX = 256
-"""The most chunks in flight in one direction of a connection."""
+"""The maximum number of chunks in flight in one direction of a connection."""
 SILENCE_SECONDS_MAX = 120.0
-"""A connection that is blocked this long by a cut link is dropped, like a TCP timeout."""
+"""How long a connection may hang on a cut link before the relay drops it, as a TCP timeout would."""
 
 
 class Way:
-    """One direction of a link.
+    """One direction of the link between two regions, with its fault rule.
 
-    Its state applies to connections opened in that direction. Delay and rate apply to bytes sent in that direction.
+    The rule's state (open, cut or reset) applies to connections opened in this direction. Its delay and rate limit
+    apply to bytes sent in this direction.
     """
 
     def __init__(self) -> None:
@@ -38,7 +39,7 @@ class Way:
         self._not_cut = asyncio.Event()
 
     def apply_rule(self, rule: Rule) -> None:
-        """Applies the rule, also to connections that exist."""
+        """Applies the fault rule to new and existing connections."""
         if rule != self.rule:
             self.rule, self.shaper.free_at = rule, 0.0
             self.shaper.delay_seconds, self.shaper.bytes_per_second = rule.delay_ms / 1000, rule.bytes_per_second

@@ -13,7 +13,7 @@ from dwctl.files import write_whole
 from dwctl.renewal import new_key
 
 LIFE = timedelta(days=825)
-"""Some clients reject certificates with a longer lifetime."""
+"""The lifetime of the certificate. Some clients reject certificates that are valid for longer."""
 
 
 def ensure_s3_certificate(folder: DevFolder) -> None:

@@ -1,6 +1,6 @@
 """Writes a support bundle: a gzipped tar of text files, with a manifest of included and missing items.
 
-Invariants: the pieces take at most `bytes_max` before compression; an archive that was not finished is removed.
+Invariants: the files take at most `bytes_max` before compression; an archive that was not finished is removed.
 """
 
 from __future__ import annotations

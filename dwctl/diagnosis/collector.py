@@ -1,7 +1,7 @@
-"""Collects the pieces of a support bundle concurrently, each with its own deadline.
+"""Collects the files of a support bundle concurrently, each with its own deadline.
 
-A node's pieces are requested through the node that dwctl talks to. If that fails, dwctl asks the node directly, because
-the log of a partitioned node matters most.
+A node's files are requested through the node that dwctl is connected to. If that fails, dwctl asks the node directly,
+because the log of a partitioned node matters most.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ EVENTS_MAX = 1_000
 TEXT_COLUMNS = 120
 SETTINGS = "settings.json"
 NODE_PIECES = ("warnings.jsonl", "machine.json", SETTINGS, "stacks.txt", "log.jsonl", "metrics.txt")
-"""The most useful pieces come first, in case the bundle fills up."""
+"""The files to collect from each node. The most useful come first, in case the bundle reaches its size limit."""
 
 
 class Collector:
@@ -96,7 +96,10 @@ class Collector:
 
 
 def _list_cluster_requests(client: Client) -> Iterator[tuple[str, Callable[..., Any], Message]]:
-    """Yields the name, RPC and request of each cluster-wide item. None contains secrets or object data."""
+    """Yields the name, RPC and request for each file that describes the whole cluster.
+
+    The replies contain no secrets and no object data.
+    """
     yield "status", client.stub.ClusterStatus, client.pb.ClusterStatusRequest()
     yield "doctor", client.diagnosis.RunChecks, client.diagnosis_pb.RunChecksRequest()
     yield "events", client.events.ListEvents, client.events_pb.ListEventsRequest(latest=True, limit=EVENTS_MAX)

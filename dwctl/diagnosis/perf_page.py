@@ -46,7 +46,10 @@ def build_results_table(found: Sequence[Measured], *, short: bool) -> Table:
 
 
 def format_remarks(found: Sequence[Measured]) -> Iterator[str]:
-    """Yields each distinct piece of advice with the affected parts, then the failed measurements."""
+    """Yields the notes below the results table.
+
+    Each piece of advice appears once, with the slow benchmarks that it applies to. Failed measurements follow.
+    """
     advised: dict[str, dict[str, None]] = {}
     for result in found:
         for figure in result.reply.figures:
