@@ -1,4 +1,4 @@
-"""Plans the buckets of a MinIO export, with their settings."""
+"""Plans how to recreate the buckets of a MinIO export in dwd, with their settings."""
 
 from __future__ import annotations
 
@@ -30,7 +30,10 @@ _TARGETS = {
 
 
 class BucketPlanner:
-    """Plans the migration of buckets. Each bucket stores its migration stage and source address."""
+    """Adds the steps that migrate buckets to the plan.
+
+    Each bucket in dwd records whether its copy is in progress or finished, and the address of the source server.
+    """
 
     def __init__(self, plan: Plan, source: Source) -> None:
         self._plan, self._client, self._remote = plan, plan.client, source.remote
@@ -138,7 +141,10 @@ class BucketPlanner:
             self._plan.notes.append(f"bucket {name} keeps versions of all keys, without MinIO's exclusions")
 
     def _fetch_policy(self, name: str) -> str:
-        """Fetches the policy from the server, because MinIO exports have included it only since August 2024."""
+        """Fetches a bucket's policy from the MinIO server.
+
+        This is needed because MinIO's exports have included bucket policies only since August 2024.
+        """
         request = self._client.remotes_pb.GetRemoteBucketPolicyRequest(name=self._remote, bucket=name)
         try:
             return self._client.ask(self._client.remotes.GetRemoteBucketPolicy, request).document
@@ -212,6 +218,6 @@ class BucketPlanner:
 
 
 def _read_element(document: str, name: str) -> str:
-    """Returns an XML element's text. A regex suffices, because MinIO writes no prefixes or entities."""
+    """Returns an XML element's text. A regex suffices, because MinIO writes no namespace prefixes or entities."""
     match = re.search(rf"<{name}>([^<]*)</{name}>", document)
     return match[1].strip() if match else ""

@@ -1,6 +1,7 @@
-"""Plans the users, keys, groups and policies of a MinIO export.
+"""Plans how to recreate the users, keys, groups and policies of a MinIO export in dwd.
 
-Invariant: no key gets a right that it lacks in MinIO. A user who would lose a policy with a Deny is disabled.
+Invariant: no key gets a right that it lacks in MinIO. If a policy with a Deny cannot be migrated, the users who have
+that policy are disabled.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ _EVERYTHING = {"Statement": [{"Effect": "Allow", "Action": ["s3:*"], "Resource":
 RENAMED_PREFIX = "minio-"
 OWN_KEY_PREFIX = "DWAK"
 REFERENCES_MAX = 20
-"""The most policies per user or group, and the most groups per user."""
+"""The maximum number of policies per user or group, and of groups per user."""
 
 
 class IdentityPlanner:
@@ -327,9 +328,9 @@ def _sanitize_name(kind: str, name: str) -> str:
 def _list_extra_rights(
     user: admin_pb2.User, keys: list[Key], policies: list[str], groups: Iterable[str]
 ) -> Iterator[str]:
-    """Yields the keys and rights that an existing user has beyond the export.
+    """Yields the keys and rights that an existing dwd user has, but that the MinIO export does not give that user.
 
-    An already migrated user is allowed to have keys created in dwd.
+    If the user was already migrated, keys that were created in dwd are not reported.
     """
     exported = {key.id for key in keys}
     is_moved = any(key.id in exported for key in user.keys)

@@ -1,4 +1,4 @@
-"""Rewrites the conditions of a MinIO policy, where MinIO evaluates them unlike AWS.
+"""Rewrites those conditions of a MinIO policy that MinIO evaluates differently from AWS.
 
 Source: getConditionValues in minio/minio, and the package policy/condition of minio/pkg.
 """
@@ -12,7 +12,7 @@ from dwd.base.errors import InvalidArgument
 
 Conditions = dict[str, dict[str, Any]]
 _NEVER_ABSENT = frozenset({"aws:referer", "aws:useragent", "s3:versionid"})
-"""MinIO gives these keys an empty value if the request has none."""
+"""The condition keys that MinIO treats as empty, rather than absent, if the request has no value for them."""
 OF_SIGNED_REQUESTS = frozenset({"aws:username", "s3:authtype", "s3:signatureversion"})
 """The condition keys to which MinIO gives an empty value in an anonymous request."""
 _ALL, _ANY = "ForAllValues", "ForAnyValue"

@@ -41,7 +41,11 @@ BUCKET_FILES = frozenset(
 
 @frozen
 class Key:
-    """A user's own credentials, or a service account of the user `parent`. `policy` limits a service account."""
+    """An access key from a MinIO export.
+
+    The key is either the credentials of the user `parent`, or a service account of that user. `policy` restricts what a
+    service account may do.
+    """
 
     id: str
     secret: str = field(repr=False)
@@ -50,7 +54,7 @@ class Key:
     expires_unix_ms: int = 0
     policy: object = None
     is_expiry_known: bool = True
-    """MinIO has exported the expiry only since April 2024."""
+    """Whether the export says when the key expires. MinIO has exported the expiry only since April 2024."""
 
 
 @frozen
@@ -61,7 +65,11 @@ class Group:
 
 @frozen
 class IamExport:
-    """A parsed IAM export. The `of_*` fields list attached policy names. `of_others` covers LDAP and OIDC users."""
+    """A parsed MinIO IAM export.
+
+    `of_users` and `of_groups` map each user or group to the names of its attached policies. `of_others` does the same
+    for LDAP and OIDC users.
+    """
 
     users: tuple[Key, ...]
     service_accounts: tuple[Key, ...]

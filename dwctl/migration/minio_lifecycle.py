@@ -1,6 +1,6 @@
 """Translates MinIO's lifecycle rules one by one, so that an unsupported rule does not block the others.
 
-MinIO writes these documents itself, so their elements have no prefixes, attributes or comments.
+MinIO writes these documents itself, so their elements have no namespace prefixes, attributes or comments.
 
 Invariant: a rewritten rule deletes nothing that MinIO would keep, and nothing sooner.
 """
@@ -30,7 +30,11 @@ class LifecycleTranslation:
 def translate_lifecycle(
     document: str, classes: Collection[str], find_problem: Callable[[str], str]
 ) -> LifecycleTranslation:
-    """Translates the rules for the given storage classes. `find_problem` returns why dwd would reject a document."""
+    """Translates a MinIO lifecycle document into rules that dwd accepts.
+
+    `classes` names the storage classes that exist in dwd. `find_problem` returns why dwd would reject a document, or an
+    empty string.
+    """
     result, rules = LifecycleTranslation(), list[tuple[str, str]]()
     if document.strip() and not document.rstrip().endswith("</LifecycleConfiguration>"):
         return LifecycleTranslation(omissions=["its lifecycle rules, which cannot be read"])

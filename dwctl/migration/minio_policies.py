@@ -6,7 +6,7 @@ Apart from actions and conditions, MinIO departs from AWS in these ways, and dwd
 * a resource without wildcards also matches with a final slash;
 * a bucket policy is consulted only for requests that are not signed.
 
-Invariant: where dwd cannot express the same, the result allows less, and `describe_stricter_access` says so.
+Invariant: if an exact translation is impossible, the result allows less. `describe_stricter_access` reports this.
 Source: Statement.IsAllowed, BPStatement.IsAllowed and Resource.Match in minio/pkg.
 """
 
@@ -44,9 +44,10 @@ _ALSO_NEEDED = (
 
 @frozen
 class Translation:
-    """A translated policy. `document` is empty if no statement remains, and `dropped` lists unsupported parts.
+    """The result of translating a MinIO policy.
 
-    `denies` is true if it can deny a signed request. If `problem` is set, the document must not be used.
+    `document` is the translated policy, or empty if no statement remains. `dropped` lists the unsupported parts.
+    `denies` is true if the policy can deny a signed request. If `problem` is set, the document must not be used.
     """
 
     document: str
@@ -100,10 +101,11 @@ def describe_stricter_access(document: str) -> Iterator[str]:
 
 
 def limit_key_policy(policy: Any, of_user: Iterable[Any]) -> Any:
-    """Returns an access key's policy, with an added Deny on listing versions where translation would widen access.
+    """Returns an access key's policy, with a Deny on ListBucketVersions added if the key would gain that right.
 
     MinIO allows a listing only if the key's policy and its user's policies (`of_user`) allow the same listing action.
-    If they allow different actions, both translations would still name ListBucketVersions, so the Deny is needed.
+    Suppose that one allows only ListBucket, and the other only ListBucketVersions. After translation both would allow
+    ListBucketVersions, so the Deny is needed.
     """
     own = _find_unpaired_list_actions(policy)
     if not any(_LISTINGS - listing in own for attached in of_user for listing in _find_unpaired_list_actions(attached)):
@@ -181,9 +183,10 @@ def _translate_statement(statement: Statement, *, of_bucket: bool) -> Iterator[S
 
 
 def _split_for_bucket(statement: Statement, actions: frozenset[str]) -> Iterator[tuple[frozenset[str], set[str]]]:
-    """Yields the actions and resources for a bucket policy statement.
+    """Splits a statement of a bucket policy into pairs of actions and resource patterns.
 
-    An Allow is never extended, because `mc anonymous set none` removes only the entries that it knows.
+    No action or resource is added to an Allow statement. `mc anonymous set none` removes only the entries that it
+    knows, so added entries would stay public.
     """
     patterns = _get_patterns(statement)
     buckets = {pattern for pattern in patterns if "/" not in pattern}
@@ -235,7 +238,10 @@ def _loses_object_acls(statement: Statement) -> bool:
 
 
 def _drop_inapplicable(statement: Statement, actions: frozenset[str], patterns: set[str]) -> frozenset[str]:
-    """Removes actions that apply to none of the resources, which dwd would reject. A Deny keeps its wildcards."""
+    """Removes the actions that apply to none of the resource patterns, because dwd would reject such a statement.
+
+    In a Deny statement, a wildcard action is kept whole if any action that it matches applies.
+    """
     if "Resource" in statement and all("/" in pattern for pattern in patterns):
         actions -= ON_BUCKETS
     if "Resource" in statement and not any(map(_can_match_objects, patterns)):

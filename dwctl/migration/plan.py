@@ -20,13 +20,22 @@ VERSION_SECONDS = 300.0
 
 @dataclass(slots=True)
 class Plan:
-    """The steps of a migration. Only missing items get a step, so an interrupted migration can be planned again."""
+    """The steps of a migration.
+
+    Only items that the cluster still lacks get a step, so an interrupted migration can simply be planned again.
+    """
 
     client: Client
     steps: list[tuple[str, Callable[[], object]]] = field(default_factory=list)
-    """Pairs of resource kind and action. Their order ensures that a key never has excess rights."""
+    """The changes to make before objects are copied, as pairs of resource kind and function.
+
+    Their order ensures that an access key never has more rights than it should.
+    """
     final_steps: list[tuple[str, Callable[[], object]]] = field(default_factory=list)
-    """Pairs of bucket and action. They run after the copy, because they could delete or reject objects."""
+    """The changes to make after a bucket is copied, as pairs of bucket name and function.
+
+    These changes must wait because they could cause objects to be deleted or rejected.
+    """
     notes: list[str] = field(default_factory=list)
     omissions: list[str] = field(default_factory=list)
     """Items that cannot be migrated. The operator must accept them."""

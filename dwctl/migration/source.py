@@ -1,4 +1,7 @@
-"""Identifies a migration's source server by address, because a remote can be renamed or redirected."""
+"""Identifies the source server of a migration by its address.
+
+The remote's name is not enough, because a remote can be renamed or pointed at another server.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Runs the jobs that copy the objects of a migration. They live in the cluster, so they outlast dwctl."""
+"""Runs the jobs that copy the objects of a migration. The jobs run in the cluster, and continue if dwctl exits."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ if TYPE_CHECKING:
 
 IMPORT, MIRROR = "bucket.import", "bucket.mirror"
 MIRRORS_MAX = 40
-"""The most mirror jobs that a migration runs. A cluster runs at most 64 jobs, and needs some for its own work."""
+"""The maximum number of mirror jobs in a migration.
+
+A cluster runs at most 64 jobs, and needs some of them for its own work.
+"""
 IMPORTS_AT_ONCE = 4
 _CAUSES = {
     "transfer.empty_source": "it is empty in MinIO; if that is right, empty it here with `dwctl bucket empty`",
@@ -57,9 +60,10 @@ class Transfers:
         return unmirrored
 
     def finish(self, buckets: Sequence[str], gone: Collection[str], in_use: Collection[str]) -> Iterator[str]:
-        """Stops the mirrors of `buckets` and `gone`, and yields each bucket once a full pass finds no difference.
+        """Runs the final import of `buckets`, and yields each bucket once a full pass finds no difference.
 
-        Buckets in `in_use` only receive missing data.
+        The running mirror and import jobs of `buckets` and `gone` are canceled first. `gone` names buckets that the
+        source no longer has. Buckets in `in_use` only receive missing data.
         """
         self._cancel((job for kind in (MIRROR, IMPORT) for job in self._list_jobs(kind)), {*buckets, *gone})
         yield from self._import({name: {"in_use" if name in in_use else "delete": "yes"} for name in buckets})
@@ -97,7 +101,10 @@ class Transfers:
         return start_job(self._client, self._sink, kind, arguments)
 
     def _list_jobs(self, kind: str) -> Iterator[jobs_pb2.JobInfo]:
-        """Yields the migration jobs of all remotes, because a missed job would keep replacing objects."""
+        """Yields the migration's active jobs of this kind, whichever remote they use.
+
+        All remotes are included because an overlooked job would keep replacing objects.
+        """
         client, request = self._client, self._client.jobs_pb.ListJobsRequest(kind=kind)
         while True:
             page = client.ask(client.jobs.ListJobs, request)
