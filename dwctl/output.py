@@ -49,7 +49,7 @@ class Output:
 
     @property
     def on_terminal(self) -> bool:
-        """Whether the answer goes to a person at a terminal."""
+        """Whether the output is human-readable and goes to a terminal."""
         return not self.as_json and sys.stdout.isatty()
 
     def for_question(self) -> Output:
@@ -111,7 +111,7 @@ class Output:
         print_styled("\n".join("".join(paint(escape_invisible(text), style) for text, style in line) for line in lines))
 
     def page(self, lines: Iterable[str], tables: Sequence[Table], document: Mapping[str, Any]) -> None:
-        """Prints sentences, then tables. CSV and --quiet show the first table alone."""
+        """Prints summary lines, followed by tables. CSV and --quiet print only the first table."""
         if self.as_json:
             self.table(tables[0], document)
             return
@@ -147,13 +147,19 @@ class Output:
         )
 
     def note(self, text: str) -> None:
-        """Prints a note on stderr. CSV output gets notes too, because its rows cannot signal truncation."""
+        """Prints a note on stderr, unless the output format is JSON, YAML or quiet.
+
+        Notes are printed with CSV output because CSV has no other way to say that a result is truncated.
+        """
         if self.form in {Form.PEOPLE, Form.CSV}:
             print_stderr(text + "\n")
 
     @contextmanager
     def steps(self) -> Iterator[Callable[[str], None]]:
-        """Yields a function that reports the current step, with a spinner on a terminal or otherwise as a note."""
+        """Yields a function that shows the current step to the user.
+
+        On a terminal, the step appears beside a spinner. Otherwise it is printed as a note.
+        """
         if self.as_json or not sys.stderr.isatty():
             yield self.note
             return
@@ -171,7 +177,7 @@ class Output:
             print_stderr(report(error))
 
     def report_interrupt(self, message: str, hint: str = "", **fields: FieldValue) -> None:
-        """Reports after Ctrl-C what keeps running, and how to follow it."""
+        """Tells the user who pressed Ctrl-C which work keeps running, and how to follow that work."""
         if self.form in DOCUMENTS:
             self.error(DwError("dwctl.interrupted", message, hint=hint, **fields))
         else:
@@ -207,8 +213,8 @@ def print_stderr(text: str) -> None:
 def fitted(text: str, stream: TextIO) -> str:
     """Prepares human-readable text for `stream`. On a terminal, escapes the text and wraps long lines between words.
 
-    Piped text is escaped only if it contains control characters. A pipe may lead to a terminal, which needs protection,
-    or to a file that is read back.
+    Piped text is normally left unchanged, because it may go to a file that is read back. It is escaped only if it
+    contains control characters, because the pipe may lead to a terminal.
     """
     if not stream.isatty():
         return escape_lines(text) if has_controls(text.replace("\r\n", "\n")) else text
@@ -251,7 +257,7 @@ def print_styled(text: str, *, end: str = "\n") -> None:
 
 
 def print_bytes(chunks: Iterable[bytes]) -> None:
-    """Prints the content of an object or a file: exactly into a pipe, and as escaped UTF-8 on a terminal."""
+    """Prints the content of an object or a file. A pipe gets the exact bytes, and a terminal gets escaped UTF-8."""
     if not sys.stdout.isatty():
         sys.stdout.buffer.writelines(chunks)
         sys.stdout.buffer.flush()

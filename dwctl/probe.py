@@ -22,7 +22,7 @@ from dwd.base.errors import DwError, InvalidArgument, Unauthenticated, Unavailab
 from dwd.base.frozen import frozen
 
 ADDRESSES_MAX = 8
-"""The most addresses probed in parallel. More would add no information."""
+"""The maximum number of addresses that are probed in parallel. Probing more would add no information."""
 STEP_SECONDS = 1.5
 """The deadline of each step of one probe: resolving, connecting, the handshake, the first bytes, plain HTTP."""
 RUNNING = (
@@ -32,7 +32,10 @@ RUNNING = (
 
 
 class Trouble(IntEnum):
-    """The kind of connection failure, most informative first. The lowest is reported when nodes differ."""
+    """The kind of connection failure. A lower value is more informative.
+
+    If nodes fail in different ways, the kind with the lowest value is reported.
+    """
 
     OTHER_CLUSTER = 0
     REFUSES_US = 1
@@ -99,7 +102,10 @@ def _report_no_answer(address: str, finding: str) -> ProbeResult:
 
 
 def _build_tls_context(pair: str) -> ssl.SSLContext:
-    """Builds a TLS context that accepts any certificate, so that it can be inspected. No data is sent."""
+    """Builds a TLS context that accepts any server certificate, so that the probe can inspect the certificate.
+
+    The probe sends no data over such a connection.
+    """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False  # nosemgrep: tls-off - see above
     context.verify_mode = ssl.CERT_NONE  # nosemgrep: tls-off - see above
@@ -149,7 +155,10 @@ def _check_certificate(address: str, theirs: bytes | None, ours: Credentials) ->
 
 
 def _report_refusal(address: str, error: OSError, ours: Credentials) -> ProbeResult:
-    """Reports that the peer rejected our certificate. grpc gives no reason, but other servers send an alert."""
+    """Returns the result for a server that rejected the operator's certificate.
+
+    A grpc server gives no reason. Other servers send a TLS alert, which the result includes.
+    """
     reason = str(getattr(error, "reason", None) or "")
     alert = f" ({reason.replace('_', ' ').lower()})" if "ALERT" in reason else ""
     return ProbeResult(

@@ -1,4 +1,7 @@
-"""Reports release mismatches between dwctl and a node. They are not fatal, because RPCs only gain fields."""
+"""Reports that dwctl and a node run different releases.
+
+A mismatch is not fatal, because newer releases only add fields to RPC messages.
+"""
 
 from __future__ import annotations
 

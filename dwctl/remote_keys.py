@@ -62,10 +62,11 @@ def _read_aws_file(place: tuple[str, str], environment: Mapping[str, str]) -> st
 
 
 def read_option_secret(option: str, file: str | None, *, code: str, code_if_empty: str, pem: bool = False) -> str:
-    """Reads a secret. The error does not name the file, because somebody may have typed the secret in its place.
+    """Reads a secret from the file that a command-line option names. Returns "" if the option was omitted.
 
-    Returns an empty text if the option is left out. Raises NotFound with `code`, and InvalidArgument with
-    `code_if_empty`.
+    Raises NotFound with `code` if the file cannot be read. Raises InvalidArgument with `code_if_empty` if the option is
+    empty or the file holds no secret. Errors omit the file name, because the user may have typed the secret in its
+    place.
     """
     if file is None:
         return ""

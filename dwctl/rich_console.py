@@ -16,7 +16,7 @@ class EscapingConsole(Console):
         super().__init__(stderr=stderr, highlight=False, markup=False, emoji=False)
 
     def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterable[Segment]:
-        """Escapes text before rich wraps it, so that its end is not cut off."""
+        """Escapes text before `rich` wraps it. Escaping lengthens the text, so doing it later would cut off the end."""
         if isinstance(renderable, str):
             renderable = escape_lines(renderable)
         elif isinstance(renderable, Text) and escape_lines(renderable.plain) != renderable.plain:

@@ -22,7 +22,10 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import admin_pb2
 
 Client: TypeAlias = "AdminClient"
-"""The client's type, named without importing grpc. A command parameter of this type receives a `LazyClient`."""
+"""An alias of `AdminClient` that can be used without importing grpc.
+
+A command parameter with this type receives a `LazyClient`.
+"""
 JsonFlag = Annotated[bool, typer.Option("--json", help="Print JSON for scripts.")]
 ContextOption = Annotated[
     str | None,
@@ -59,7 +62,10 @@ def admin(context: str | None, *, at: Iterable[str] = ()) -> Iterator[AdminClien
 
 @contextmanager
 def connected(cluster: ClusterContext) -> Iterator[AdminClient]:
-    """Connects to `cluster`, and afterward renews the operator's certificate if it is due. Raises DwError."""
+    """Connects to `cluster` and yields the client. Raises DwError.
+
+    After the `with` block succeeds, renews the operator's certificate if that is due.
+    """
     from dwctl.client import connect
     from dwctl.renewal import renew_when_due
 
@@ -69,7 +75,10 @@ def connected(cluster: ClusterContext) -> Iterator[AdminClient]:
 
 
 def cluster_status(client: AdminClient) -> admin_pb2.ClusterStatusReply:
-    """Fetches the cluster's status, and saves the node addresses for use when other nodes are down."""
+    """Fetches the cluster's status.
+
+    Also saves all node addresses in the context, so that dwctl can still connect when the nodes that it knew are down.
+    """
     status = client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest(), seconds=STATUS_SECONDS)
     if not status.by_shard:
         fill_zeros(status.usage)
@@ -89,7 +98,10 @@ def cluster_status(client: AdminClient) -> admin_pb2.ClusterStatusReply:
 
 
 def fill_zeros(message: Message) -> None:
-    """Fills in the zeros that older daemons omit, because an absent field now means unknown."""
+    """Sets each absent optional scalar field of `message` to zero.
+
+    Older daemons omit fields that are zero, whereas dwctl reads an absent field as unknown.
+    """
     for field in message.DESCRIPTOR.fields:
         if field.has_presence and field.message_type is None and not message.HasField(field.name):
             setattr(message, field.name, field.default_value)

@@ -31,9 +31,10 @@ if TYPE_CHECKING:
 LOOK_SECONDS = 0.5
 ASK_SECONDS = 2.0
 OUTPUT_BYTES_MAX = 64 * 1024
-"""The most script output that is sent to the cluster.
+"""The maximum amount of a script's output that is sent to the cluster.
 
-The limit is far above what the cluster stores, so that no secret is cut in two before the cluster redacts it.
+The cluster redacts secrets, and stores much less than this. The limit is high so that no secret in the stored part is
+cut in two before it is redacted.
 """
 
 
@@ -55,9 +56,9 @@ class Follower:
         self._last_reply_at, self._deadline = time.monotonic(), current().deadline()
 
     def follow(self) -> None:
-        """Follows the run to its end. An interrupt leaves it running.
+        """Shows the run's progress until the run ends. The run continues if dwctl is interrupted.
 
-        Raises like `print_run_result`, or OutcomeUnknown if no node responds.
+        Raises DwError if the run fails, Conflict if it is canceled, and OutcomeUnknown if no node responds.
         """
         see = f"see `dwctl runbook status {self._job} --follow{' --allow-scripts' if self._scripts else ''}`"
         while True:
@@ -129,10 +130,10 @@ class Follower:
             self._unreported = report
 
     def _is_cancelled(self, client: Client, path: str) -> bool:
-        """Returns whether the script's step was abandoned or the run has ended.
+        """Returns whether a running script must be killed, because its step was abandoned or the run has ended.
 
-        The run's cancellation is not enough, because a canceled run still executes undo scripts. Returns False if no
-        node responds, so that the script continues.
+        Canceling the run does not by itself count, because a canceled run still executes undo scripts. Returns False if
+        no node responds, so that the script continues.
         """
 
         def is_step_over(node: Client) -> bool:

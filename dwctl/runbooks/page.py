@@ -57,7 +57,10 @@ def show_step(step: pb.RunbookStep) -> None:
 
 
 def show_markdown(text: str) -> None:
-    """Renders a runbook's description as Markdown. It contains no substituted parameters."""
+    """Prints a runbook's description, rendered as Markdown on a terminal.
+
+    A description contains no parameter values, which Markdown rendering could alter.
+    """
     if text and sys.stdout.isatty():
         from rich.markdown import Markdown
 

@@ -23,7 +23,10 @@ PROGRAM = __name__.partition(".")[0] + ".main"
 
 
 class Trial:
-    """Runs dwctl with separate contexts, so that the operator's current context does not change."""
+    """Runs dwctl commands against a temporary test cluster.
+
+    The commands use their own configuration directory, so that the operator's current context does not change.
+    """
 
     def __init__(self, root: Path, answers: Mapping[str, str]) -> None:
         self._root, self._answers = root, answers

@@ -1,4 +1,4 @@
-"""Sends the calls of the client's generated methods.
+"""Sends RPCs on behalf of the generated methods of the Python client.
 
 Invariant: a call that may change something is never sent twice.
 """

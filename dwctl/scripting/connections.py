@@ -1,4 +1,4 @@
-"""Connections of a client that may live for months, and that several threads may share."""
+"""Manages the connections of a Python client, which may live for months and be shared by several threads."""
 
 from __future__ import annotations
 
@@ -47,7 +47,10 @@ class Connections:
 
     @contextmanager
     def borrow(self) -> Iterator[AdminClient]:
-        """Lends a recent connection. After a retryable error it is closed, so the next call chooses a node again."""
+        """Yields a connection for one call, reusing the idle connection if that is recent enough.
+
+        After a retryable error the connection is closed, so that the next call chooses a node again.
+        """
         connection, reusable = self._reuse_or_connect(), False
         try:
             yield connection.admin
