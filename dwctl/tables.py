@@ -19,7 +19,7 @@ ID_CHARS = 8
 PADDING = 3
 """Characters between two columns."""
 FOLDED_CHARS_MIN = 24
-"""Only longer text is wrapped, so that names, times and numbers stay intact."""
+"""The minimum width of a wrapped column. Shorter text is never wrapped, so names, times and numbers stay intact."""
 NUMBERED = frozenset({"group", "shard", "epoch"})
 """Numeric columns that hold identifiers rather than quantities."""
 COLOURS = {
@@ -99,7 +99,10 @@ COLOURS = {
 
 @frozen
 class Column:
-    """A table column. On a narrow terminal, the highest `rank` is hidden first, and rank 0 never."""
+    """A table column.
+
+    On a narrow terminal, columns are hidden in order of `rank`, highest first. A column of rank 0 is never hidden.
+    """
 
     name: str
     rank: int = 0
@@ -107,7 +110,10 @@ class Column:
     is_state: bool = False
     is_number: bool = False
     folded_chars: int = FOLDED_CHARS_MIN
-    """The width that a wrapped last column needs before optional columns are shown beside it."""
+    """The width reserved for this column if it comes last and its text must wrap.
+
+    Optional columns are hidden until this much space is free.
+    """
 
 
 @frozen
@@ -129,16 +135,17 @@ def table(title: str, columns: Iterable[str | Column], rows: Iterable[Sequence[s
 
 
 def to_tsv_lines(found: Table) -> Iterator[str]:
-    """Yields tab-separated lines with all columns, names first. One row is one line."""
+    """Yields the table as tab-separated lines with all columns: a header line, then exactly one line per row."""
     yield "\t".join(escape_invisible(column.name) for column in found.columns)
     for row in found.rows:
         yield "\t".join(map(escape_invisible, row))
 
 
 def list_row_identifiers(found: Table) -> list[str]:
-    """Returns each row's identifier, from the first required column that is not a quantity.
+    """Returns the identifier of each row, which is what --quiet prints.
 
-    Device and block IDs take precedence.
+    The identifier is taken from the first column of rank 0 that does not hold a quantity. A column of device or block
+    IDs takes precedence.
     """
     staying = [i for i, column in enumerate(found.columns) if not column.rank]
     staying.sort(key=lambda i: not (found.columns[i].is_id and found.columns[i].name in {"device", "block"}))
@@ -202,7 +209,10 @@ def _total(sizes: Sequence[int]) -> int:
 
 
 def _select_columns(columns: Sequence[Column], widths: Sequence[int], width: int) -> tuple[int, ...]:
-    """Selects the columns that fit. A long last column counts at its wrapped width, so it wraps before it is hidden."""
+    """Returns the indexes of the columns that fit in `width`.
+
+    The last column needs at most `folded_chars`, because its text is wrapped before any column is hidden.
+    """
     chosen = list(range(len(columns)))
     while (
         _total([*(widths[i] for i in chosen[:-1]), min(widths[chosen[-1]], columns[chosen[-1]].folded_chars)]) > width

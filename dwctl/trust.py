@@ -1,7 +1,7 @@
 """Keeps the context's trusted CAs in sync with the cluster.
 
-During a rotation, both CAs are trusted. A stale node must not remove the new CA. So a CA is kept if it is newer than
-every CA that the node reports.
+During a CA rotation, both the old and the new CA are trusted. A node that is out of date reports only the old CA, which
+must not make dwctl drop the new one. A CA is therefore kept if it is newer than every CA that the node reports.
 """
 
 from __future__ import annotations

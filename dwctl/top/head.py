@@ -1,4 +1,4 @@
-"""The lines above the panels: health, traffic, latency, healing, and what needs attention."""
+"""Renders the header of `dwctl top`: health, traffic, latency, healing, and problems that need attention."""
 
 from __future__ import annotations
 

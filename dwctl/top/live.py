@@ -1,4 +1,7 @@
-"""The loop of `dwctl top`. A thread asks the cluster, so that keys work while a node hangs."""
+"""Runs the main loop of `dwctl top`.
+
+A separate thread polls the cluster, so that the keyboard still works while a node hangs.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,10 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import diagnosis_pb2
 
 LATE_SECONDS = 3.0
-"""The grace period before data counts as stale. The polled node waits two seconds for unresponsive peers."""
+"""How late a reply may be before the displayed data is marked as out of date.
+
+This allows for the two seconds that the polled node waits for unresponsive peers.
+"""
 
 
 class Poller:

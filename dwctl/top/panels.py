@@ -1,4 +1,4 @@
-"""The panels of `dwctl top`: what each column holds, and what opening a row adds."""
+"""Builds the panels of `dwctl top`: their columns, their rows, and the details shown when a row is opened."""
 
 from __future__ import annotations
 
@@ -203,7 +203,7 @@ def _describe_node(node: admin_pb2.NodeInfo, devices: Iterable[admin_pb2.DeviceI
 
 
 def _compute_lag(group: admin_pb2.GroupInfo) -> dict[str, int]:
-    """Counts the committed entries that each member lacks. The result is empty unless a leader reported them."""
+    """Counts the committed log entries that each member lacks. Returns an empty dict if no leader has reported."""
     if not any(member.state == "leader" for member in group.members):
         return {}
     return {peer.node: 0 if peer.leader else max(0, group.commit_index - peer.match_index) for peer in group.members}
@@ -296,7 +296,10 @@ def _describe_job(job: jobs_pb2.JobInfo) -> Facts:
 
 
 def _build_alert_row(rank: int, alert: alerts_pb2.AlertInfo, now_unix_ms: int) -> Row:
-    """Builds an alert's row. The severity column sorts by `rank`, the position in the reply: most severe first."""
+    """Builds an alert's row.
+
+    `rank` is the alert's position in the reply, which lists the most severe first. The severity column sorts by `rank`.
+    """
     name, loud = alert.id or alert.rule, alert.state == "firing" and not alert.muted_by
     row = (
         Cell(alert.severity, COLOURS.get(alert.severity, "") if loud else "dim", rank),

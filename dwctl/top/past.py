@@ -52,7 +52,11 @@ NODE_COLUMNS = (
 
 @frozen
 class Past:
-    """The metrics of a past period. `whole` holds aggregates and `courses` holds time series, both in query order."""
+    """The metrics and events of a past period.
+
+    `whole` holds aggregates over the period, in the order of _TOTAL_QUERIES. `courses` holds time series, in the order
+    of _SERIES_QUERIES.
+    """
 
     seconds: int
     whole: metrics_pb2.QueryMetricsReply

@@ -41,7 +41,11 @@ class Flow:
         self.durations = [a + b for a, b in zip_longest(self.durations, other.durations, fillvalue=0.0)]
 
     def percentile(self, share: float) -> float | None:
-        """Returns an interpolated latency percentile in seconds, capped at the last bound, or None without requests."""
+        """Estimates a latency percentile in seconds. For example, `share` is 0.99 for p99.
+
+        The value is interpolated within a histogram bucket, and capped at the last bound. Returns None if there were no
+        requests.
+        """
         left = share * self.requests
         if not left:
             return None
@@ -58,13 +62,16 @@ class Flow:
 
 
 class Rates:
-    """The rates between the last two overviews. A node counts only if its daemon ran throughout."""
+    """The traffic and CPU rates between the last two polls of the cluster.
+
+    A node is included only if its daemon ran for that whole interval.
+    """
 
     def __init__(self) -> None:
         self.total: Flow | None = None
         self.nodes: dict[str, Flow] = {}
         self.operations: dict[str, Flow] = {}
-        """Includes idle operations that were served earlier, so that rows do not come and go."""
+        """The rates of each S3 operation. Operations that are now idle are kept, so that rows do not come and go."""
         self.cores: dict[str, float] = {}
         """The CPU cores that each daemon uses."""
         self.history: deque[tuple[float, float]] = deque(maxlen=HISTORY_MAX)
@@ -139,7 +146,10 @@ def _rate(new: int, old: int, seconds: float) -> float:
 
 
 def _cpu_seconds_between(old: admin_pb2.NodeInfo, new: admin_pb2.NodeInfo) -> float:
-    """Returns the CPU time used between two samples. Child CPU time can drop when a child is replaced."""
+    """Returns the CPU time that a daemon and its child processes used between two samples.
+
+    A decrease counts as zero, because the children's total can drop when a child is replaced.
+    """
     return max(0.0, new.cpu_seconds - old.cpu_seconds) + max(0.0, new.child_cpu_seconds - old.child_cpu_seconds)
 
 

@@ -21,7 +21,7 @@ from dwctl.tables import Line
 from dwd.base.terminal import apply_style, has_colours
 
 ENTER = "\x1b[?1049h\x1b[?25l\x1b[?7l"
-"""The alternate screen, no cursor, no wrapping."""
+"""The escape sequences that switch to the alternate screen, hide the cursor and turn off line wrapping."""
 LEAVE = "\x1b[0m\x1b[?7h\x1b[?25h\x1b[?1049l"
 NO_COLOURS = frozenset({"bold", "dim", "reverse"})
 _KEY = re.compile(r"\x1b[\[O][0-9;]*[A-Za-z~]|.", re.DOTALL)
@@ -67,7 +67,7 @@ class Screen:
         self._exits.close()
 
     def size(self) -> tuple[int, int]:
-        """Returns columns and lines."""
+        """Returns the terminal's width and height in characters."""
         columns, lines = os.get_terminal_size(sys.stdout.fileno())
         return columns or 80, lines or 24
 
@@ -76,7 +76,10 @@ class Screen:
             os.write(self._waker, b".")
 
     def wait(self, seconds: float) -> list[str]:
-        """Sleeps until a key, a signal or `wake`, and returns the keys. Raises EOFError once the terminal is gone."""
+        """Waits up to `seconds` for a key press, a signal or a call of `wake`. Returns the keys that were pressed.
+
+        Raises EOFError if the terminal was closed.
+        """
         ready, _, _ = select.select([self._keyboard, self._woken], [], [], seconds)
         if self._woken in ready:
             os.read(self._woken, 1024)

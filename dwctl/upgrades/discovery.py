@@ -1,4 +1,7 @@
-"""Finds a node with the upgrade API. Release 1.0 lacks it, so only some nodes have it while 1.0 is in the cluster."""
+"""Finds a node that has the upgrade API.
+
+Release 1.0 lacks that API, so during an upgrade from 1.0 only the upgraded nodes have it.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,7 @@ KNOWN_SINCE = "1.1.0"
 NOBODY_KNOWS = "upgrade.unknown_to_nodes"
 BY_HAND = "switch one node manually with `dwd slot activate RELEASE`; it becomes the canary and runs the upgrade"
 RETURN_SECONDS = 180.0
-"""The last node of a rollback drains its connections, stops and starts within this time."""
+"""How long to wait for the last node of a rollback to drain its connections, stop and start again."""
 
 
 @contextmanager
@@ -89,9 +92,10 @@ def _infer_status(client: Client, why: DwError) -> upgrades_pb2.UpgradeStatus:
 
 
 def wait_for_rollback(context: str | None, nodes: Collection[str], left: str) -> None:
-    """Waits until the nodes run a release other than `left`. Raises OutcomeUnknown.
+    """Waits until all `nodes` are up and no longer run the release `left`. Raises OutcomeUnknown on timeout.
 
-    A rollback job to 1.0 cannot confirm this, because its last node switches only after ending the job.
+    A job that rolls back to 1.0 cannot confirm this itself, because the last node switches releases only after it has
+    ended the job.
     """
     deadline, late = current().deadline(RETURN_SECONDS), list(nodes)
     for status in live_view.poll_cluster(lambda: admin(context), cluster_status, patient=True):
