@@ -49,7 +49,7 @@ def status_lines(found: upgrades_pb2.UpgradeStatus) -> Iterator[str]:
 
 
 def nodes_table(found: upgrades_pb2.UpgradeStatus) -> Table:
-    """Shows each node with its latest change of release."""
+    """Builds a table of the nodes, with the progress of each node's latest upgrade or rollback."""
     columns: tuple[str | Column, ...] = (
         "node",
         Column(name="zone", rank=2),

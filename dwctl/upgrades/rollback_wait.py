@@ -1,4 +1,7 @@
-"""Waits for the nodes after an upgrade's job ends, because a rollback is complete only once its last node is back."""
+"""Waits for rolled-back nodes to restart after the job has ended.
+
+A rollback is complete only when its last node is running again.
+"""
 
 from __future__ import annotations
 

@@ -25,7 +25,7 @@ def links_table(found: geo_pb2.GeoStatusReply) -> Table:
 
 
 def backlogs_table(found: geo_pb2.GeoLagReply) -> Table:
-    """Returns a row for each backlog."""
+    """Builds a table of the replication backlog, with a row for each bucket or shard and destination region."""
     rows = (
         (
             backlog.bucket,
@@ -53,7 +53,7 @@ def changes_table(title: str, found: Iterable[geo_pb2.GeoChange]) -> Table:
 
 
 def comparisons_table(found: Iterable[geo_pb2.BucketComparison]) -> Table:
-    """Returns a row for each bucket and region."""
+    """Builds a table that shows whether each bucket has the same versions here and in each other region."""
     roots = (Column(name="root here", is_id=True), Column(name="root there", is_id=True))
     columns = ("bucket", "region", _STATE, Column(name="versions", is_number=True, rank=1), *roots, "differences")
     rows = (
@@ -68,7 +68,7 @@ def comparisons_table(found: Iterable[geo_pb2.BucketComparison]) -> Table:
 
 
 def comparison_state(one: geo_pb2.BucketComparison) -> str:
-    """Returns equal, under way, different or unknown."""
+    """Summarizes a bucket's comparison between two regions as "equal", "under way", "different" or "unknown"."""
     if one.equal:
         return "equal"
     if one.missing or one.refused or one.damaged:

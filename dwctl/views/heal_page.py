@@ -41,7 +41,10 @@ def title(found: heal_pb2.HealStatusReply) -> str:
 
 
 def summary_lines(found: heal_pb2.HealStatusReply, now_ms: int) -> Iterator[str]:
-    """Yields the lines below the title: blocks one failure from unreadable, repair totals and delayed work."""
+    """Yields the summary lines below the title.
+
+    They show the blocks that one more failure would make unreadable, the repair totals, and any delayed work.
+    """
     if not found.HasField("exposed"):
         yield f"exposed: unknown (objective: {found.objective_minutes} min)"
     elif found.exposed:

@@ -1,4 +1,4 @@
-"""Renders a layout and a layout plan."""
+"""Renders the layout, which assigns blocks to devices, and the plans that change it."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _STEP = "· "
 
 
 def head(view: layout_pb2.LayoutView) -> Iterator[str]:
-    """Yields the lines about the whole layout."""
+    """Yields the lines that summarize the current layout, and any older or staged layouts."""
     if not view.epoch:
         yield "no layout yet: no device has been added"
         return
@@ -123,7 +123,10 @@ def movements_table(plan: layout_pb2.LayoutPlan) -> Table:
 
 
 def loss_tolerance_table(plan: layout_pb2.LayoutPlan) -> Table:
-    """Returns a row for each profile and level: the losses tolerated before, during and after the change."""
+    """Builds a table of how many failures are tolerated before, during and after a layout change.
+
+    The table has a row for each redundancy profile and kind of failure domain.
+    """
     columns = (
         "profile",
         Column(name="promised", is_number=True),
@@ -201,5 +204,5 @@ def _format_change(before: int, after: int) -> str:
 
 
 def _racks_match_zones(survival: layout_pb2.LayoutSurvival) -> bool:
-    """Returns whether racks add no information to zones."""
+    """Returns whether the same number of racks and of zones may fail, which makes a row for racks redundant."""
     return all(losses.racks == losses.zones for losses in (survival.before, survival.during, survival.after))

@@ -1,7 +1,8 @@
-"""Renders the Raft groups: a line of totals, the problems, then the groups with their members as rows.
+"""Renders the status of the Raft groups: a line of totals, the problems, and then the groups.
 
-A few groups get a block each. Many groups share one table, and only those with problems or requested by number get a
-block. So the page is as readable with 200 groups as with two.
+If there are few groups, each gets a detailed section with a row per member. If there are many, they share one summary
+table. Only groups that have problems or were requested by number then get a section. This keeps the page readable even
+with 200 groups.
 """
 
 from __future__ import annotations
@@ -18,9 +19,9 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import consensus_pb2
 
 WHOLE_GROUPS_MAX = 6
-"""More groups than this are listed a row each."""
+"""The maximum number of groups that are all shown in detail. With more groups, each gets one row in a table."""
 TROUBLED_MAX = 8
-"""The most problems, and the most groups in detail, that are shown with the summary table of groups."""
+"""The maximum number of problems listed, and of groups shown in detail below the summary table."""
 HASH_CHARS = 10
 BAR_CELLS = 20
 FINE = frozenset({"leader", "replicate", "follower"})
@@ -44,7 +45,10 @@ def title(found: consensus_pb2.RaftStatusReply) -> str:
 
 
 def epoch_name(epoch: int) -> str:
-    """Renders an epoch: the number of quorum recoveries, and the random part that tells two recoveries apart."""
+    """Formats a recovery epoch as COUNT.RANDOM.
+
+    COUNT is the number of recoveries from a lost quorum. RANDOM distinguishes two recoveries with the same count.
+    """
     return f"{epoch >> 32}.{epoch & 0xFFFFFFFF:08x}" if epoch else "0"
 
 
@@ -114,14 +118,17 @@ def _build_node_table(status: consensus_pb2.RaftStatusReply) -> Table:
 
 
 def members(found: consensus_pb2.RaftStatusReply) -> Table:
-    """Returns the members of the given groups."""
+    """Builds a table of the members of the groups in the status reply."""
     return _build_member_table(found.groups, node_names_by_id(found), with_group=False)
 
 
 def render_raft_page(
     found: consensus_pb2.RaftStatusReply, *, width: int, height: int | None = None, whole: bool = False
 ) -> Group:
-    """Returns the page. `whole` shows every group as a block. What exceeds `height` is omitted, with a notice."""
+    """Renders the Raft status page. If `whole` is set, every group is shown in detail.
+
+    Content that does not fit in `height` lines is replaced by a notice.
+    """
     from rich.console import Group
     from rich.text import Text
 
@@ -332,7 +339,10 @@ def _format_hash(member: consensus_pb2.RaftMember | None) -> str:
 
 
 def transfers(group: consensus_pb2.RaftGroup) -> Iterator[tuple[str, consensus_pb2.SnapshotTransfer]]:
-    """Yields each receiving node and its transfer, as reported by the receiver or else by the leader."""
+    """Yields each snapshot transfer in the group, as a pair of receiving node and progress.
+
+    The receiver's own report is used if there is one, and otherwise the leader's.
+    """
     for member in group.members:
         if member.own.HasField("snapshot"):
             yield member.node, member.own.snapshot

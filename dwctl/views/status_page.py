@@ -18,12 +18,15 @@ if TYPE_CHECKING:
 HEALTH_COLOURS = {"healthy": "bold green", "degraded": "bold yellow", "unavailable": "bold red"}
 REASONS_SHOWN_MAX = 10
 GROUPS_LISTED_MAX = 12
-"""More groups than this are counted by state, and on a terminal only those in trouble are listed."""
+"""The maximum number of Raft groups listed on a terminal.
+
+With more groups, the page shows a count for each state, and lists only groups with problems.
+"""
 FINE = frozenset({"leader", "replicate", "unknown"})
 
 
 def head(found: admin_pb2.ClusterStatusReply) -> list[str]:
-    """Returns the lines on usage and redundancy, which follow the line on health."""
+    """Returns the summary lines below the headline, such as usage, redundancy, capacity and alerts."""
     regions = f"regions: {found.regions}" if found.regions else ""
     upgrade = f"upgrade: {found.upgrade} (dwctl upgrade status)" if found.upgrade else ""
     stored = (usage_line(found), blocks_line(found), render_protection(found), render_capacity(found))
@@ -124,7 +127,7 @@ def _format_last_known(status: admin_pb2.ClusterStatusReply, previous: str) -> s
 
 
 def certificates_line(found: admin_pb2.ClusterStatusReply) -> str:
-    """Renders when the first node certificate, the first operator certificate and the authority expire."""
+    """Formats the time left on the CA, and on the node and operator certificates that expire first."""
     known = [node for node in found.nodes if node.certificate.ends_unix_ms]
     if not known or not found.authorities:
         return ""
@@ -147,8 +150,9 @@ def reasons(found: admin_pb2.ClusterStatusReply) -> list[str]:
 
 
 def title(found: admin_pb2.ClusterStatusReply) -> str:
-    """Returns the headline. It mentions critical alerts, because `health` covers only nodes, groups, devices and
-    blocks.
+    """Returns the headline, which states the cluster's health and any critical alerts.
+
+    Alerts are mentioned because `health` covers only nodes, groups, devices and blocks.
     """
     cluster = f"cluster {found.cluster_name or found.cluster_id}"
     if not found.alerts.critical:
