@@ -89,6 +89,7 @@ def _write(path: Path, content: bytes) -> None:
 
 
 def _tried(cluster: ClusterContext) -> Path:
+    """Returns the path of the marker file whose modification time records the last renewal attempt."""
     return cluster.certificate.with_name(f".{cluster.certificate.name}.renewal")
 
 

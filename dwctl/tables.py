@@ -205,6 +205,7 @@ def _measure_columns(columns: Sequence[Column], cells: Sequence[Sequence[str]]) 
 
 
 def _total(sizes: Sequence[int]) -> int:
+    """Returns the total width of columns with these sizes, including the padding between them."""
     return sum(sizes) + PADDING * (len(sizes) - 1)
 
 

@@ -143,6 +143,7 @@ def _copy_large(direction: Direction, tally: CopyProgress, item: Item) -> None:
 
 
 def _count(direction: Direction, nodes: Nodes, counted: Callable[[int], None]) -> None:
+    """Adds up the sizes of all source items, and passes the total to the callback `counted`."""
     with suppress(Stopped, DwError):  # the copy itself hits and reports the same error
         total = 0
         for size in direction.sizes():

@@ -335,6 +335,7 @@ def _parse_capped_duration(duration: str) -> int:
 
 
 def _files(paths: list[Path] | None) -> dict[Path, str]:
+    """Maps each output file to the report format that its extension names. Raises InvalidArgument."""
     files = {path: path.suffix[1:].lower() for path in paths or ()}
     if not set(files.values()) <= FORMS.keys():
         raise InvalidArgument("drill.format", "the report file name must end in .json, .html or .pdf")

@@ -138,6 +138,7 @@ def _read_schema(file: Path) -> str:
 
 
 def _head(file: Path) -> bytes:
+    """Reads the first HEAD_BYTES_MAX bytes of a regular file."""
     with convert_file_errors(file), _require_regular_file(file).open("rb") as stream:
         return stream.read(HEAD_BYTES_MAX)
 
