@@ -117,7 +117,7 @@ class _VersionSlot(OwnBucket):
 
     def __init__(self, context: Context, objects: Objects, name: str, copy: VersionCopy) -> None:
         super().__init__(objects, context.clock, name)
-        self._context, self._origin, self._build_import_info = context, copy.origin, _build_import_info(copy)
+        self._context, self._origin, self._import_info = context, copy.origin, _build_import_info(copy)
 
     async def put(
         self, key: str, body: Body, *, headers: ObjectHeaders = NO_HEADERS, precondition: Precondition = NO_CONDITION
@@ -126,7 +126,7 @@ class _VersionSlot(OwnBucket):
         (headers, encryption), deadline = await self._prepare_write(headers), self._new_deadline(body.length or 0)
         args = self._context, TRANSFER, self.name, key, body
         info = await put.put(
-            *args, headers=headers, encryption=encryption, imported=self._build_import_info, deadline=deadline
+            *args, headers=headers, encryption=encryption, imported=self._import_info, deadline=deadline
         )
         return info.etag
 
@@ -149,7 +149,7 @@ class _VersionSlot(OwnBucket):
         del precondition
         args = self._context, TRANSFER, self.name, key, upload
         info = await multipart.complete_upload(
-            *args, tuple(parts), imported=self._build_import_info, deadline=self._new_deadline()
+            *args, tuple(parts), imported=self._import_info, deadline=self._new_deadline()
         )
         return info.etag
 

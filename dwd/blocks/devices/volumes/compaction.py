@@ -109,7 +109,7 @@ class Compaction:
         self.segment = segment
         self._volumes, self._on_bad = volumes, on_bad
         self._file: File | None = None
-        self._iter_frames: Iterator[tuple[FrameHeader, memoryview]] = iter(())
+        self._frames: Iterator[tuple[FrameHeader, memoryview]] = iter(())
         self._scanned = False
         self._piece_bytes = min(COPY_BYTES, volumes.policy.segment_bytes // 4)
         self._tombstones_left = 0
@@ -151,12 +151,12 @@ class Compaction:
         if segment > min(volumes.list_segments()):
             self._tombstones_left = max(TOMBSTONES_MIN, int(file.size() * TOMBSTONES_SHARE_MAX) // KEY_BYTES)
         sequence = decode_first_sequence(file.read_at(0, HEADER_BYTES), journal=volumes.journal, segment=segment)
-        self._iter_frames = _iter_frames(SegmentScan(file, journal=volumes.journal, segment=segment, sequence=sequence))
+        self._frames = _iter_frames(SegmentScan(file, journal=volumes.journal, segment=segment, sequence=sequence))
 
     def _collect_live_data(self) -> _Piece | None:
         """Collects the next few megabytes of live data, or returns None at the end of the volume."""
         piece, size, seen = _Piece(copies=[], tombstones=[], scanned=0), 0, False
-        for frame, payload in self._iter_frames:
+        for frame, payload in self._frames:
             seen = True
             piece.scanned += len(payload)
             for key, place in _decode_changes(frame, payload):
