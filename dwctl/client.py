@@ -15,7 +15,7 @@ from dwctl.context import ClusterContext
 from dwctl.credentials import load_credentials, read_authority, read_token
 from dwctl.dial import Dial
 from dwctl.dry_run import stop_if_dry_run
-from dwctl.invocation import current
+from dwctl.invocation import current_invocation
 from dwctl.output import chosen_output
 from dwctl.releases import describe_release_mismatch, is_older_release, unsupported_method_error
 from dwctl.services import Services
@@ -97,7 +97,7 @@ def connect(context: ClusterContext, since: str = "", *, warned: set[str] | None
     Raises whatever `load_credentials` raises, and Unavailable if no node responds. Raises Unauthenticated or
     InvalidArgument if retrying cannot help.
     """
-    warned = current().warned if warned is None else warned
+    warned = current_invocation().warned if warned is None else warned
     identity = None
     if context.token is None:
         identity = load_credentials(context)

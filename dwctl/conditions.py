@@ -17,7 +17,7 @@ from dwctl.upgrades.discovery import fetch_upgrade_status
 from dwd.base.errors import DwError, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
 from dwd.base.quantities import normalize_duration, parse_duration
-from dwd.base.units import counted, first_few, format_duration
+from dwd.base.units import counted, format_duration, join_first_few
 
 
 @frozen
@@ -96,7 +96,7 @@ def _check_layout(client: Client, _ready: str) -> Seen:
     # A new node is up a moment before it has registered its devices.
     with_devices = {device.node for device in status.devices}
     if bare := [node.name or node.id for node in status.nodes if node.id not in with_devices]:
-        return Seen(holds=False, found=f"no device is registered on {first_few(bare)}")
+        return Seen(holds=False, found=f"no device is registered on {join_first_few(bare)}")
     layout = client.ask(client.layouts.ShowLayout, client.layout_pb.ShowLayoutRequest(), seconds=STATUS_SECONDS)
     if not layout.epoch:
         return Seen(holds=False, found="no layout exists yet")

@@ -16,7 +16,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from dwctl.files import write_whole
+from dwctl.files import write_atomically
 from dwd.base.client_variables import CONTEXT_VARIABLE
 from dwd.base.errors import DwError, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
@@ -87,7 +87,7 @@ def find_cluster(chosen: str | None) -> ClusterContext:
     return read_cluster(resolve_cluster_file(wanted))
 
 
-def describe_override() -> str:
+def describe_context_override() -> str:
     """Returns a warning if the environment selects something other than the current context, else an empty text."""
     wanted, current = os.environ.get(CONTEXT_VARIABLE), _read_current_name()
     if not wanted or not current:
@@ -183,7 +183,7 @@ def save_discovered_nodes(context: ClusterContext, found: Iterable[NodeEntry], *
     known_epoch = {"recovery_epoch": epoch} if epoch else {}
     content = json.dumps({**context.document, "nodes": list(rows.values()), **known_epoch}, indent=2) + "\n"
     try:
-        write_whole(context.path, content, mode=0o600)
+        write_atomically(context.path, content, mode=0o600)
     except OSError:
         return False
     return True
@@ -198,8 +198,8 @@ def save_current_context(name: str, cluster: Path) -> str:
     name = _choose_free_name(name, cluster)
     try:
         (home / "contexts").mkdir(parents=True, exist_ok=True)
-        write_whole(home / "contexts" / f"{name}.json", json.dumps({"cluster": str(cluster.resolve())}) + "\n")
-        write_whole(home / "current", name + "\n")
+        write_atomically(home / "contexts" / f"{name}.json", json.dumps({"cluster": str(cluster.resolve())}) + "\n")
+        write_atomically(home / "current", name + "\n")
     except OSError as error:
         raise DwError(
             "context.unwritable",

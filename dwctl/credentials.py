@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from dwctl.context import ClusterContext
-from dwctl.tables import when
+from dwctl.tables import format_utc
 from dwd.base.errors import DwError, InvalidArgument, PermissionDenied, Unauthenticated
 from dwd.base.escaping import quote_for_shell
 from dwd.base.frozen import frozen
@@ -151,15 +151,16 @@ def check_dates(credentials: Credentials, now_ms: int) -> None:
     if now_ms >= credentials.ends_unix_ms:
         raise Unauthenticated(
             "context.certificate_expired",
-            f"the certificate of operator {credentials.name} expired at {when(credentials.ends_unix_ms)}; "
-            f"it is now {when(now_ms)}",
+            f"the certificate of operator {credentials.name} expired at {format_utc(credentials.ends_unix_ms)}; "
+            f"it is now {format_utc(now_ms)}",
             hint=f"{ANEW}; {CLOCK}",
         )
     if now_ms < credentials.begins_unix_ms:
         raise Unauthenticated(
             "context.certificate_not_yet_valid",
-            f"the certificate of operator {credentials.name} is not valid before {when(credentials.begins_unix_ms)}; "
-            f"it is now {when(now_ms)}",
+            f"the certificate of operator {credentials.name} "
+            f"is not valid before {format_utc(credentials.begins_unix_ms)}; "
+            f"it is now {format_utc(now_ms)}",
             hint="correct this machine's clock, which is probably behind",
         )
 

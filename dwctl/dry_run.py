@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
-from dwctl.invocation import current
+from dwctl.invocation import current_invocation
 from dwd.base.documents import field_value
 from dwd.base.errors import InvalidArgument
 from dwd.base.escaping import escape_invisible
@@ -44,9 +44,9 @@ def stop_if_dry_run(request: Message | Iterator[Message]) -> None:
     A streamed request is described by its first message, which names the upload. Raises InvalidArgument if --plan was
     given but no job plan has matched it.
     """
-    if current().plan and not current().plan_matched:
+    if current_invocation().plan and not current_invocation().plan_matched:
         raise InvalidArgument("dwctl.no_plan", "this command starts no job, so it has no plan", hint="omit --plan")
-    if current().dry_run:
+    if current_invocation().dry_run:
         first = next(request) if isinstance(request, Iterator) else request
         raise Withheld(f"send {first.DESCRIPTOR.name}", _redact_fields(first))
 

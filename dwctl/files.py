@@ -31,7 +31,7 @@ def replace_atomically(path: Path, *, mode: int = 0o644) -> Iterator[BinaryIO]:
         scratch.unlink(missing_ok=True)
 
 
-def write_whole(path: Path, content: str, *, mode: int = 0o644) -> None:
+def write_atomically(path: Path, content: str, *, mode: int = 0o644) -> None:
     """Atomically replaces a file with the given text."""
     with replace_atomically(path, mode=mode) as stream:
         stream.write(content.encode())

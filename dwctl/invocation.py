@@ -55,7 +55,7 @@ class Invocation:
 _running: list[Invocation] = []
 
 
-def current() -> Invocation:
+def current_invocation() -> Invocation:
     """Returns the current invocation, or the defaults if no command is running."""
     return _running[-1] if _running else Invocation()
 

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.errors import JobFailed
-from dwctl.invocation import current
+from dwctl.invocation import current_invocation
 from dwctl.output import Output, confirm
 from dwctl.plans import (
     HASH_CHARS_SHOWN,
@@ -26,11 +26,11 @@ from dwctl.plans import (
     format_plan,
     plan_changed_error,
     planning_timeout,
-    read_agreed,
+    read_approved_plan,
     to_agreed_plan,
 )
 from dwctl.session import Client, YesFlag, as_document
-from dwctl.views.job_display import Seen, Show, display
+from dwctl.views.job_display import Seen, Show, open_job_display
 from dwd.base.errors import Conflict, DeadlineExceeded, DwError, OutcomeUnknown, Unavailable
 from dwd.base.frozen import frozen
 
@@ -98,11 +98,11 @@ def run_job(
     )
     plan = fetch_plan(client, request)
     agreed = _match_plan_option(client, plan)
-    if flags.dry_run or current().dry_run:
+    if flags.dry_run or current_invocation().dry_run:
         _print_plan(plan, sink)
         return None
     for line in format_plan(plan):
-        (sink if flags.yes else sink.for_question()).note(line)
+        (sink if flags.yes else sink.for_prompt()).note(line)
     confirm(f"{kind}: continue?", yes=flags.yes, name=destroys)
     job = _start(client, request, agreed or (None if flags.yes else to_agreed_plan(plan)), sink, wait=flags.wait)
     ended = follow_job(client, sink, job)
@@ -123,10 +123,10 @@ def start_job(
     request = client.jobs_pb.StartJobRequest(
         kind=kind, arguments=prepare_job_arguments(kind, arguments, sink), force=force
     )
-    if current().dry_run:
+    if current_invocation().dry_run:
         _print_plan(fetch_plan(client, request), sink)
         raise typer.Exit
-    named = _match_plan_option(client, fetch_plan(client, request)) if current().plan else None
+    named = _match_plan_option(client, fetch_plan(client, request)) if current_invocation().plan else None
     return _start(client, request, named or (Agreed(hash=agreed) if agreed else None), sink, wait=wait)
 
 
@@ -143,7 +143,7 @@ def prepare_job_arguments(kind: str, typed: Mapping[str, str], sink: Output) -> 
 
     arguments = normalize_arguments(kind, typed, now_unix_ms())
     if arguments.get("at") != typed.get("at") and (note := explain_parsed_time("--at", typed["at"], arguments["at"])):
-        sink.for_question().note(note)
+        sink.for_prompt().note(note)
     return arguments
 
 
@@ -152,17 +152,17 @@ def _match_plan_option(client: Client, plan: jobs_pb2.JobPlanInfo) -> Agreed | N
 
     Returns None if --plan was not given. Raises Conflict if --plan names a different plan.
     """
-    if not current().plan:
+    if not current_invocation().plan:
         return None
-    named = read_agreed(current().plan)
+    named = read_approved_plan(current_invocation().plan)
     if not plan.hash.startswith(named.hash):
         raise plan_changed_error(client, named, plan)
-    current().plan_matched = True
+    current_invocation().plan_matched = True
     return to_agreed_plan(plan)
 
 
 def _print_plan(plan: jobs_pb2.JobPlanInfo, sink: Output) -> None:
-    sink.value(as_document(plan), "\n".join(format_plan(plan)))
+    sink.print_result(as_document(plan), "\n".join(format_plan(plan)))
     sink.note(f"dry run: nothing was changed; the plan hash is {plan.hash[:HASH_CHARS_SHOWN]}")
 
 
@@ -198,7 +198,7 @@ def _start(
     if started.existed:
         sink.note(f"{job} is already running")
     if not wait:
-        sink.value(as_document(started), job)
+        sink.print_result(as_document(started), job)
         sink.note(f"the job runs in the background; see `dwctl job watch {job}`")
         raise typer.Exit
     return job
@@ -211,7 +211,7 @@ def follow_job(client: Client, sink: Output, job: str) -> jobs_pb2.JobInfo:
     """
     last: jobs_pb2.JobInfo | None = None
     try:
-        with display(sink) as show:
+        with open_job_display(sink) as show:
             for last in watch_job_states(client, job, show):
                 show(Seen(job=last))
     except KeyboardInterrupt:
@@ -230,7 +230,7 @@ def print_job_result(job: jobs_pb2.JobInfo, sink: Output, more: More | None = No
     """Prints a finished job's result. If the job did not succeed, raises the error of `require_done` instead."""
     require_done(job)
     document = {**as_document(job), **(more(job.job) if more else {})}
-    sink.value(document, f"{job.job} done" + (f": {job.result}" if job.result else ""))
+    sink.print_result(document, f"{job.job} done" + (f": {job.result}" if job.result else ""))
     return job
 
 
@@ -259,7 +259,7 @@ def watch_job_states(
     from dwctl.client import connect
 
     last: jobs_pb2.JobInfo | None = None
-    last_reply, deadline = time.monotonic(), current().deadline() if deadline is None else deadline
+    last_reply, deadline = time.monotonic(), current_invocation().deadline() if deadline is None else deadline
     peer = client
     with ExitStack() as connections:
         while True:

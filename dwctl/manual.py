@@ -67,7 +67,7 @@ def read_sections(page: str) -> dict[str, str]:
     return by_anchor
 
 
-def contents() -> Iterator[tuple[str, str, list[str]]]:
+def list_manual_contents() -> Iterator[tuple[str, str, list[str]]]:
     """Yields each page's topic, title and how-to tasks. Architecture decision records are skipped."""
     for page in _list_pages():
         if not page.startswith("adr/"):

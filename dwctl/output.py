@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from rich.progress import Progress
 
 from dwctl import forms
-from dwctl.invocation import Form, current
+from dwctl.invocation import Form, current_invocation
 from dwctl.tables import Line, Table, lay_out_table, list_row_identifiers, to_tsv_lines
 from dwd.base.errors import DwError, FieldValue, SafetyRefused
 from dwd.base.escaping import escape_invisible, escape_lines, has_controls
@@ -45,14 +45,14 @@ class Output:
     def form(self) -> Form:
         if not self.as_json:
             return Form.PEOPLE
-        return Form.JSON if current().form is Form.PEOPLE else current().form
+        return Form.JSON if current_invocation().form is Form.PEOPLE else current_invocation().form
 
     @property
     def on_terminal(self) -> bool:
         """Whether the output is human-readable and goes to a terminal."""
         return not self.as_json and sys.stdout.isatty()
 
-    def for_question(self) -> Output:
+    def for_prompt(self) -> Output:
         """Returns the Output for text that the operator must read before a prompt.
 
         If a prompt is possible, the text is shown even when a machine-readable format was selected.
@@ -69,7 +69,7 @@ class Output:
 
         return EscapingConsole(stderr=True)
 
-    def value(self, document: Mapping[str, Any], human: str) -> None:
+    def print_result(self, document: Mapping[str, Any], human: str) -> None:
         """Prints a command's result: the text `human` by default, or `document` in a machine-readable format."""
         match self.form:
             case Form.PEOPLE:
@@ -92,7 +92,7 @@ class Output:
         instead.
         """
         if self.form in DOCUMENTS:
-            self.value(document, "")
+            self.print_result(document, "")
         elif self.form is Form.CSV:
             _print_csv([column.name for column in found.columns], found.rows)
         elif self.form is Form.QUIET:
@@ -155,7 +155,7 @@ class Output:
             print_stderr(text + "\n")
 
     @contextmanager
-    def steps(self) -> Iterator[Callable[[str], None]]:
+    def report_steps(self) -> Iterator[Callable[[str], None]]:
         """Yields a function that shows the current step to the user.
 
         On a terminal, the step appears beside a spinner. Otherwise it is printed as a note.
@@ -186,11 +186,11 @@ class Output:
 
 def chosen_output() -> Output:
     """Returns the Output for the format selected on the command line, for code that has no `sink` parameter."""
-    return Output(as_json=current().form is not Form.PEOPLE)
+    return Output(as_json=current_invocation().form is not Form.PEOPLE)
 
 
 def _print_csv(header: list[str], rows: Sequence[Sequence[str]]) -> None:
-    last = current().csv_header
+    last = current_invocation().csv_header
     text = forms.csv_lines(rows if header == last else [header, *rows])
     last[:] = header
     if text:
@@ -201,7 +201,7 @@ def print_csv(records: str) -> None:
     """Prints complete CSV records. Spreadsheet formulas are escaped unless raw CSV was requested."""
     from dwd.base.formats.spreadsheets import escape_csv_formulas
 
-    print_exact(records if current().raw_csv else escape_csv_formulas(records), end="")
+    print_exact(records if current_invocation().raw_csv else escape_csv_formulas(records), end="")
 
 
 def print_stderr(text: str) -> None:
@@ -281,7 +281,7 @@ def confirm(question: str, *, yes: bool, name: str = "", scripts_pass: bool = Fa
     must type. Raises SafetyRefused if the operator declines or there is no terminal, because silence must not mean yes.
     With `scripts_pass`, a call without a terminal proceeds.
     """
-    if yes or current().dry_run or (scripts_pass and not can_ask()):
+    if yes or current_invocation().dry_run or (scripts_pass and not can_ask()):
         return
     if not can_ask():
         raise SafetyRefused(

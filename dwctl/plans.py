@@ -59,7 +59,7 @@ def to_agreed_plan(plan: jobs_pb2.JobPlanInfo) -> Agreed:
     return Agreed(hash=plan.hash, lines=_list_stable_lines(plan.lines, plan.warnings, plan.steps))
 
 
-def read_agreed(given: str) -> Agreed:
+def read_approved_plan(given: str) -> Agreed:
     """Reads the value of --plan: a hash, or a file that `--dry-run --json` printed. Raises InvalidArgument."""
     if _HASH.fullmatch(given):
         return Agreed(hash=given)

@@ -17,7 +17,7 @@ from contextlib import suppress
 from enum import IntEnum
 
 from dwctl.credentials import ANEW, CLOCK, Credentials, identity_of, is_issued_by, now_unix_ms
-from dwctl.tables import when
+from dwctl.tables import format_utc
 from dwd.base.errors import DwError, InvalidArgument, Unauthenticated, Unavailable
 from dwd.base.frozen import frozen
 
@@ -142,15 +142,15 @@ def _check_certificate(address: str, theirs: bytes | None, ours: Credentials) ->
         )
     now, begins, ends = now_unix_ms(), certificate.not_valid_before_utc, certificate.not_valid_after_utc
     if now < begins.timestamp() * 1000:
-        finding = f"has a certificate that is not valid before {when(int(begins.timestamp() * 1000))}"
+        finding = f"has a certificate that is not valid before {format_utc(int(begins.timestamp() * 1000))}"
         hint = "correct this machine's clock, which is probably behind"
     elif now >= ends.timestamp() * 1000:
-        finding = f"has a certificate that expired at {when(int(ends.timestamp() * 1000))}"
+        finding = f"has a certificate that expired at {format_utc(int(ends.timestamp() * 1000))}"
         hint = f"see the node's log and `dwd recover-identity`; {CLOCK}"
     else:
         return None
     return ProbeResult(
-        address=address, trouble=Trouble.THEIR_DATES, finding=f"{finding}; it is now {when(now)}", hint=hint
+        address=address, trouble=Trouble.THEIR_DATES, finding=f"{finding}; it is now {format_utc(now)}", hint=hint
     )
 
 
@@ -166,9 +166,9 @@ def _report_refusal(address: str, error: OSError, ours: Credentials) -> ProbeRes
         trouble=Trouble.REFUSES_US,
         finding=(
             f"rejects the certificate of operator {ours.name}{alert}, which is valid until "
-            f"{when(ours.ends_unix_ms)}: the node trusts another CA, or its clock differs"
+            f"{format_utc(ours.ends_unix_ms)}: the node trusts another CA, or its clock differs"
         ),
-        hint=f"compare the node's clock with this machine's ({when(now_unix_ms())}); if both are correct, {ANEW}",
+        hint=f"compare the node's clock with this machine's ({format_utc(now_unix_ms())}); if both are correct, {ANEW}",
     )
 
 

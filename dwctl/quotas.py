@@ -26,7 +26,7 @@ AllRegionsFlag = Annotated[
 NoneFlag = Annotated[bool, typer.Option("--none", help="Remove the quota.")]
 
 
-def add_quota(app: typer.Typer, holder: str, *, about: str, example: str) -> None:
+def add_quota_command(app: typer.Typer, holder: str, *, about: str, example: str) -> None:
     """Adds the `quota` command to the bucket or user command group."""
 
     @app.command("quota", help=about, epilog=f"Example: {example}")
@@ -57,7 +57,7 @@ def add_quota(app: typer.Typer, holder: str, *, about: str, example: str) -> Non
                 client.lifecycle_pb.ShowQuotaRequest(holder=holder, name=name, all_regions=all_regions),
             )
         scope = "across all regions" if all_regions else "in this cluster"
-        sink.value(as_document(info), f"{holder} {name} {scope}: {format_quota_usage(info)}")
+        sink.print_result(as_document(info), f"{holder} {name} {scope}: {format_quota_usage(info)}")
         if info.uncounted_buckets:
             sink.note(f"buckets not counted because their regions are unreachable: {info.uncounted_buckets}")
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 
-from dwctl.invocation import current
+from dwctl.invocation import current_invocation
 from dwd.base.errors import VersionRefused
 from dwd.base.version import VERSION
 
@@ -21,7 +21,7 @@ def describe_release_mismatch(theirs: str) -> str:
             f"warning: dwctl {VERSION} is older than the node (dwd {theirs}), so output may be incomplete; "
             "upgrade dwctl"
         )
-    if current().upgrading:
+    if current_invocation().upgrading:
         return ""
     return f"warning: dwctl {VERSION} is newer than the node (dwd {theirs}), which may reject or ignore new features"
 

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 from dwctl.context import ClusterContext
 from dwctl.credentials import Credentials, now_unix_ms, read_credentials
-from dwctl.files import write_whole
+from dwctl.files import write_atomically
 from dwctl.trust import update_trusted_cas
 from dwd.base.crypto_policy import CURVE
 from dwd.base.errors import DwError, StorageFailed
@@ -79,7 +79,7 @@ def certificate_request(key: bytes) -> bytes:
 
 def _write(path: Path, content: bytes) -> None:
     try:
-        write_whole(path, content.decode(), mode=0o600)
+        write_atomically(path, content.decode(), mode=0o600)
     except OSError as error:
         raise StorageFailed(
             "context.unwritable",
@@ -103,4 +103,4 @@ def _has_failed_recently(cluster: ClusterContext) -> bool:
 
 def _record_attempt(cluster: ClusterContext) -> None:
     """Records a renewal attempt. Raises OSError if the directory is read-only, where renewing would be useless."""
-    write_whole(_tried(cluster), "")
+    write_atomically(_tried(cluster), "")

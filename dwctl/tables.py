@@ -185,7 +185,7 @@ def to_rich_text(found: Table, width: int) -> Text:
     return Text("\n", no_wrap=True).join(Text.assemble(*line) for line in lay_out_table(found, width))
 
 
-def when(unix_ms: int) -> str:
+def format_utc(unix_ms: int) -> str:
     """Formats Unix milliseconds as UTC, such as "2026-03-01 12:00:00Z". Zero becomes "-"."""
     return format_time(unix_ms) if unix_ms else "-"
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from dwctl.context import ClusterContext
-from dwctl.files import write_whole
+from dwctl.files import write_atomically
 from dwd.base.errors import InvalidArgument
 from dwd.base.user_files import read_keys
 
@@ -28,18 +28,18 @@ def update_trusted_cas(context: ClusterContext, received: bytes) -> bool:
         merged = merge(present, received)
         if merged == present:
             return False
-        write_whole(context.authority, merged.decode("ascii"), mode=0o600)
+        write_atomically(context.authority, merged.decode("ascii"), mode=0o600)
     except (OSError, ValueError):
         return False
     return True
 
 
-def trust_file(context: ClusterContext, file: Path) -> int:
+def replace_trusted_cas(context: ClusterContext, file: Path) -> int:
     """Replaces the trusted CAs with those in a PEM file, and returns their number. Raises InvalidArgument."""
     try:
         received = read_keys(file)
         merged = merge(b"", received)
-        write_whole(context.authority, merged.decode("ascii"), mode=0o600)
+        write_atomically(context.authority, merged.decode("ascii"), mode=0o600)
     except OSError as error:
         raise InvalidArgument("context.unreadable", f"cannot use {error.filename or file}: {error.strerror}") from error
     except ValueError as error:
@@ -51,7 +51,7 @@ def trust_file(context: ClusterContext, file: Path) -> int:
     return merged.count(b"-----BEGIN CERTIFICATE-----")
 
 
-def is_certificate_of(context: ClusterContext, authority: str) -> bool:
+def is_certificate_issued_by(context: ClusterContext, authority: str) -> bool:
     """Returns whether the named CA, as listed by `cluster authority show`, issued the operator's certificate."""
     from cryptography import x509
     from cryptography.exceptions import InvalidSignature

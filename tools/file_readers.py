@@ -26,7 +26,7 @@ ALLOWED = {
         dwd/features/upgrade/offline/images.py dwd/features/upgrade/slots/examiner.py
         dwd/features/upgrade/slots/installer.py dwd/features/upgrade/slots/link.py
         dwd/features/upgrade/slots/release_directory.py:hold_flock
-        dwd/features/upgrade/slots/release_directory.py:origin
+        dwd/features/upgrade/slots/release_directory.py:read_origin
         dwd/net/pki/identity.py dwd/node/data_dir/starts.py dwd/node/setup/initialise.py
         dwd/node/blocks/known_devices.py dwd/node/blocks/device_inspection.py:_find_inner_path
         dwd/node/setup/join.py dwd/node/setup/pod.py dwd/node/setup/quickstart.py dwd/raft/snapshots/ dwd/testing/

@@ -21,7 +21,7 @@ _HEAD = """\
 
 
 def reference() -> str:
-    kinds = {kind.name: kind for declared in KINDS.all() for kind in declared}
+    kinds = {kind.name: kind for declared in KINDS.load_all() for kind in declared}
     listed = [kind for kind in kinds.values() if kind.title]
     rows = [_format_row(kind, kinds[kind.stored_with or kind.name]) for kind in listed]
     notes = [f"* **{kind.title}.** {kind.note}" for kind in listed if kind.note]

@@ -17,7 +17,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from dwd.base.units import counted, first_few
+from dwd.base.units import counted, join_first_few
 from dwd.features.vulnerabilities.core.locks import parse_pins
 from dwd.features.vulnerabilities.core.matcher import day_of
 from dwd.runtime.clock import SystemClock
@@ -54,7 +54,7 @@ def update(root: Path, branch: str, packages: Sequence[str], options: Sequence[s
         try:
             old = pinned(tree)
             if unknown := sorted(set(packages) - {name for _, name in old}):
-                sys.exit(f"no lock has {first_few(unknown)}")
+                sys.exit(f"no lock has {join_first_few(unknown)}")
             scan(tree, before, options)
             run("make", "lock", f"ONLY={' '.join(packages)}" if packages else "UPGRADE=1", cwd=tree)
             if (new := pinned(tree)) == old:

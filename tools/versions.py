@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from textwrap import fill
 
-from dwd.base.releases import PREVIOUS_SERIES, SERIES, THIS, THIS_SERIES, series_at
+from dwd.base.releases import PREVIOUS_SERIES, SERIES, THIS, THIS_SERIES, series_for_active_version
 from dwd.features.upgrade.offline.catalogue import OFFLINE
 from dwd.meta.core.command_versions import SINCE
 from dwd.net.rpc.wire_versions import WIRE
@@ -92,7 +92,7 @@ def _migrations() -> Iterator[str]:
     yield _table(
         ("former name", "name", "since"),
         (
-            (f"`{former}`", f"`{now}`", series_at(renaming.version).name)
+            (f"`{former}`", f"`{now}`", series_for_active_version(renaming.version).name)
             for renaming in OFFLINE.renamings
             for former, now in renaming.names
         ),

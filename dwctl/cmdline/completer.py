@@ -46,7 +46,7 @@ def _list_candidates(resolved: tree.Found, typed: str) -> dict[str, str]:
         return {}
     if fixed := list_choices(pending):
         return dict.fromkeys(fixed, "")
-    kinds = values.kinds_of(" ".join(resolved.path), pending.opts[0])
+    kinds = values.get_completion_kinds(" ".join(resolved.path), pending.opts[0])
     return values.look_up(kinds, given.get("--context")) if kinds else {}
 
 

@@ -82,7 +82,7 @@ def _print_topic(topic: str) -> None:
         print_exact(manual.render_manual_page(manual.resolve_topic(topic)))
         return
     print_exact("Read a page or one of its tasks with `dwctl help TOPIC`.\n")
-    for name, title, tasks in manual.contents():
+    for name, title, tasks in manual.list_manual_contents():
         print_exact("\n".join([f"{name:<28}{title}", *(f"  {task}" for task in tasks)]))
 
 

@@ -90,7 +90,7 @@ def add_shared_options(verb: str, command: Any) -> None:
                 with translate_value_errors(verb, given.values()):
                     callback(**given)
             except Withheld as withheld:
-                sink.value(withheld.document(), "\n".join(withheld.lines()))
+                sink.print_result(withheld.document(), "\n".join(withheld.lines()))
                 sink.note("dry run: nothing was changed; the command was not validated and may still fail")
             except DwError as error:
                 sink.error(error)

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.context import ClusterContext, find_cluster, list_contexts
-from dwctl.files import write_whole
+from dwctl.files import write_atomically
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.numbers import parse_number
 
@@ -131,7 +131,7 @@ _CREATING_VERBS = frozenset({"add", "create", "init", "invite"})
 """The subcommands that take a new name, for which existing names are not offered as completions."""
 
 
-def kinds_of(verb: str, parameter: str) -> tuple[str, ...]:
+def get_completion_kinds(verb: str, parameter: str) -> tuple[str, ...]:
     """Returns the kinds of values that an argument ("name") or an option ("--node") of a verb takes."""
     if (verb, parameter) in _BY_VERB:
         return _BY_VERB[verb, parameter]
@@ -197,7 +197,7 @@ def _refresh(cluster: ClusterContext, kinds: Sequence[str], cache: Path) -> None
         nowhere = os.open(os.devnull, os.O_RDWR)
         for descriptor in (0, 1, 2):  # the shell reads until nobody has its pipe open
             os.dup2(nowhere, descriptor)
-        write_whole(cache, json.dumps(_fetch_values(cluster, kinds)), mode=0o600)
+        write_atomically(cache, json.dumps(_fetch_values(cluster, kinds)), mode=0o600)
     os._exit(0)
 
 

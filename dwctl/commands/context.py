@@ -14,11 +14,11 @@ import typer
 from dwctl import context as contexts
 from dwctl.context import ClusterContext, read_cluster
 from dwctl.credentials import now_unix_ms, read_authority, read_credentials
-from dwctl.files import convert_file_errors, write_whole
+from dwctl.files import convert_file_errors, write_atomically
 from dwctl.output import Output
 from dwctl.session import ContextOption, admin, cluster_status, connected
-from dwctl.tables import table, when
-from dwctl.trust import trust_file
+from dwctl.tables import format_utc, table
+from dwctl.trust import replace_trusted_cas
 from dwd.base.errors import AlreadyExists, DwError, NotFound, StorageFailed
 from dwd.base.units import DAY_SECONDS, counted, format_time_left, natural_sort_key
 from dwd.base.user_files import STANDARD_INPUT, read_secret
@@ -55,7 +55,7 @@ def use(
         cluster_name if cluster_name and Path(cluster_name).name == cluster_name else path.resolve().parent.name
     )
     chosen = contexts.save_current_context(chosen, path)
-    sink.value({"context": chosen, "cluster": str(path.resolve())}, f"switched to context {chosen} ({path})")
+    sink.print_result({"context": chosen, "cluster": str(path.resolve())}, f"switched to context {chosen} ({path})")
     warn_of_override()
 
 
@@ -73,9 +73,9 @@ def login(
         )
     who = log_in(address, authority, secret, out)
     chosen = contexts.save_current_context(out.resolve().name, out / "cluster.json")
-    sink.value(
+    sink.print_result(
         {"context": chosen, "token": who.name, "role": who.role},
-        f"switched to context {chosen} with role {who.role}; the token expires at {when(who.ends_unix_ms)}",
+        f"switched to context {chosen} with role {who.role}; the token expires at {format_utc(who.ends_unix_ms)}",
     )
     warn_of_override()
 
@@ -86,7 +86,7 @@ def forget(sink: Output, name: Annotated[str, typer.Argument(help="Context name 
     if name not in contexts.list_contexts():
         raise NotFound("context.not_found", f"context {name!r} not found", hint="run `dwctl context list`")
     contexts.remove_context(name)
-    sink.value({"forgotten": name}, f"removed context {name}")
+    sink.print_result({"forgotten": name}, f"removed context {name}")
 
 
 @app.command(epilog="Example: dwctl context find 10.0.0.7:7400")
@@ -98,7 +98,7 @@ def find(
     """Rediscover the cluster's nodes from one address. Use this when the addresses of all nodes have changed."""
     with admin(context, at=address) as client:
         nodes = sorted(cluster_status(client).nodes, key=lambda node: natural_sort_key(node.name))
-    sink.value(
+    sink.print_result(
         {"nodes": [{"id": node.id, "name": node.name, "grpc": node.grpc} for node in nodes]},
         f"found {counted(len(nodes), 'node')}: " + ", ".join(f"{node.name} at {node.grpc}" for node in nodes),
     )
@@ -112,9 +112,9 @@ def trust(
 ) -> None:
     """Trust the certificate authorities in FILE. Use this if dwctl missed a rotation of the cluster's CA."""
     cluster = contexts.find_cluster(context)
-    count = trust_file(cluster, file)
+    count = replace_trusted_cas(cluster, file)
     named = "certificate authority is" if count == 1 else "certificate authorities are"
-    sink.value({"trusted": count, "file": str(cluster.authority)}, f"{count} {named} now trusted")
+    sink.print_result({"trusted": count, "file": str(cluster.authority)}, f"{count} {named} now trusted")
 
 
 @app.command(epilog="Example: dwctl context show")
@@ -138,14 +138,16 @@ def show(sink: Output, context: ContextOption = None) -> None:
         "nodes": [node.grpc for node in cluster.nodes],
         "trouble": error.message if error is not None else "",
     }
-    until = f"until {when(credentials.ends_unix_ms)}" if left > 0 else f"since {when(credentials.ends_unix_ms)}"
+    until = (
+        f"until {format_utc(credentials.ends_unix_ms)}" if left > 0 else f"since {format_utc(credentials.ends_unix_ms)}"
+    )
     human = (
         f"cluster      {document['cluster']} ({credentials.cluster_id})\ncontext      "
         f"{cluster.path}\noperator     {credentials.name}\nrole         "
         f"{role or 'unknown (no node reported it)'}\ncertificate  {format_time_left(left)}, {until}\nnodes        "
         f"{', '.join(node.grpc for node in cluster.nodes)}"
     )
-    sink.value(document, human)
+    sink.print_result(document, human)
     if error is not None:
         raise error
 
@@ -155,7 +157,7 @@ def warn_of_override() -> None:
 
     The warning goes to stderr even with machine-readable output, because scripts can also change the wrong cluster.
     """
-    if warning := contexts.describe_override():
+    if warning := contexts.describe_context_override():
         Output().note(warning)
 
 
@@ -178,7 +180,7 @@ def log_in(addresses: Sequence[str], authority: Path, word: str, folder: Path) -
         folder.parent.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=folder.parent) as scratch:
             for name, content in files.items():
-                write_whole(Path(scratch, name), content, mode=0o600)
+                write_atomically(Path(scratch, name), content, mode=0o600)
             who = who_am_i(read_cluster(Path(scratch, "cluster.json")))
             folder.mkdir(mode=0o700, exist_ok=True)
             for name in files:
@@ -198,11 +200,11 @@ def who_am_i(cluster: ClusterContext) -> WhoAmIReply:
 def _show_token(sink: Output, cluster: contexts.ClusterContext) -> None:
     who, nodes = who_am_i(cluster), [node.grpc for node in cluster.nodes]
     document = {"cluster_id": who.cluster_id, "path": str(cluster.path), "token": who.name, "role": who.role}
-    sink.value(
+    sink.print_result(
         {**document, "ends_unix_ms": who.ends_unix_ms, "nodes": nodes},
         f"cluster      {who.cluster_id}\n"
         f"context      {cluster.path}\n"
-        f"token        {who.name}, until {when(who.ends_unix_ms)}\n"
+        f"token        {who.name}, until {format_utc(who.ends_unix_ms)}\n"
         f"role         {who.role}\n"
         f"nodes        {', '.join(nodes)}",
     )

@@ -64,7 +64,7 @@ class Bucket:
         )
         return tuple(reply.sizes) or None
 
-    def is_same(self, file: BinaryIO, listed: Listed) -> bool:
+    def file_matches_object(self, file: BinaryIO, listed: Listed) -> bool:
         """Returns whether the file has the object's size and ETag.
 
         Reads the whole file if the sizes match. Modification times are never trusted.

@@ -105,7 +105,7 @@ class Download:
 
     def _needs_copy(self, item: Item) -> bool:
         with suppress(FileNotFoundError), self.tree.read(item.path) as file:
-            if self.bucket.is_same(file, _require_listed(item)):
+            if self.bucket.file_matches_object(file, _require_listed(item)):
                 self.tally.count_same()
                 return False
         if self.dry_run:

@@ -92,7 +92,7 @@ class Upload:
         return (self.only,) if self.only else self.tree.walk()
 
     def _needs_copy(self, file: BinaryIO, item: Item) -> bool:
-        if item.listed is not None and self.bucket.is_same(file, item.listed):
+        if item.listed is not None and self.bucket.file_matches_object(file, item.listed):
             self.tally.count_same()
             return False
         if self.dry_run:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from dwctl.context import read_cluster, save_current_context
 from dwctl.dev import processes
 from dwctl.dev.layout import DevFolder, DevNode, Plan, Supervision, assign_sql_ports, load_plan, make_plan, write_config
-from dwctl.files import write_whole
+from dwctl.files import write_atomically
 from dwctl.session import connected
 from dwd.base.errors import DwError, InvalidArgument, NotFound, Unavailable
 from dwd.base.frozen import frozen
@@ -82,7 +82,7 @@ def start_cluster(
         plan = assign_sql_ports(folder, plan)
     start_planned_nodes(folder, plan, report, command, founding)
     save_current_context(folder.root.resolve().name, folder.cluster)
-    return write_cluster(folder, plan)
+    return write_cluster_file(folder, plan)
 
 
 def start_planned_nodes(
@@ -93,16 +93,16 @@ def start_planned_nodes(
         folder.node(node.name).mkdir(parents=True, exist_ok=True)
         write_config(folder, plan, node)
     first, *others = plan.nodes
-    initialise(folder, plan, first, report, founding)
+    initialize_first_node(folder, plan, first, report, founding)
     newcomers = [n for n in others if not node_id(folder, n.name)]
     for node in plan.nodes:
         if node not in newcomers:
             start_or_resume(folder, node, command)
-    write_cluster(folder, plan)
+    write_cluster_file(folder, plan)
     if newcomers:
         wait_ready(folder, [first], report, shards=plan.shards)
         join_all(folder, newcomers, report, command)
-    write_cluster(folder, plan)
+    write_cluster_file(folder, plan)
     wait_ready(folder, list(plan.nodes), report, shards=plan.shards)
     wait_settled(folder, plan, report)
 
@@ -114,7 +114,9 @@ def start_or_resume(folder: DevFolder, node: DevNode, command: Sequence[str] = (
         processes.signal_node(folder, node.name, signal.SIGCONT)
 
 
-def initialise(folder: DevFolder, plan: Plan, first: DevNode, report: Report, founding: Sequence[str] = ()) -> None:
+def initialize_first_node(
+    folder: DevFolder, plan: Plan, first: DevNode, report: Report, founding: Sequence[str] = ()
+) -> None:
     """Creates the cluster by running `dwd init` on the first node.
 
     The files of an earlier, incomplete attempt are deleted. This is safe because no node can have joined that cluster.
@@ -122,7 +124,7 @@ def initialise(folder: DevFolder, plan: Plan, first: DevNode, report: Report, fo
     if (folder.operator / "s3.json").exists():
         return
     report(f"creating cluster {plan.cluster}")
-    for left_over in (folder.identity(first.name), folder.data(first.name), folder.operator):
+    for left_over in (folder.identity_dir(first.name), folder.data(first.name), folder.operator):
         shutil.rmtree(left_over, ignore_errors=True)
     processes.run_daemon_command(
         "init",
@@ -305,7 +307,7 @@ def inspect_nodes(folder: DevFolder, plan: Plan, *, probe: bool = True) -> list[
     return node_views
 
 
-def view_document(view: NodeView) -> dict[str, Any]:
+def node_status_document(view: NodeView) -> dict[str, Any]:
     """Converts a node's status to a JSON document."""
     return {
         "id": view.id,
@@ -322,12 +324,12 @@ def view_document(view: NodeView) -> dict[str, Any]:
 def node_id(folder: DevFolder, name: str) -> str:
     """Returns the node's ID, or an empty string before it is initialized or has joined."""
     try:
-        return str(json.loads((folder.identity(name) / "identity.json").read_text())["node_id"])
+        return str(json.loads((folder.identity_dir(name) / "identity.json").read_text())["node_id"])
     except (OSError, ValueError, KeyError):
         return ""
 
 
-def write_cluster(folder: DevFolder, plan: Plan) -> dict[str, Any]:
+def write_cluster_file(folder: DevFolder, plan: Plan) -> dict[str, Any]:
     """Writes the current endpoints, keys and PIDs to cluster.json, and returns the content.
 
     The file holds a secret key, so only its owner can read it.
@@ -362,7 +364,7 @@ def write_cluster(folder: DevFolder, plan: Plan) -> dict[str, Any]:
     epoch = read_recovery_epoch(folder)
     if epoch:
         document["recovery_epoch"] = epoch
-    write_whole(folder.cluster, json.dumps(document, indent=2) + "\n", mode=0o600)
+    write_atomically(folder.cluster, json.dumps(document, indent=2) + "\n", mode=0o600)
     return document
 
 

@@ -15,7 +15,7 @@ from typing import Annotated, Any
 import typer
 
 from dwctl.commands.features.backup.restore import KIND, AtOption, BackupOption, fetch_restore_record
-from dwctl.context import describe_override, read_cluster, remove_contexts_of
+from dwctl.context import describe_context_override, read_cluster, remove_contexts_of
 from dwctl.dev import cluster, environment, federation, link_commands, processes
 from dwctl.dev.cluster import SETTLE_POLL_SECONDS, SETTLE_SECONDS, Report
 from dwctl.dev.federation_plan import RELAY, FederationSpec, find_cluster_folders, parse_region_names
@@ -95,7 +95,7 @@ def up(
     fields = {"from-backup": from_backup, "identity": identity, "at": at, "backup": backup, "policy": policy}
     founding = build_restore_options(folder, fields, nodes=nodes or 6, federation=bool(names), drill=drill)
     supervision = parse_supervision(folder, slots, release)
-    with lock_folder(folder), sink.steps() as report:
+    with lock_folder(folder), sink.report_steps() as report:
         if names or folder.federation.exists():
             _check_federation(tls=tls, sql=sql)
             spec = FederationSpec(
@@ -119,8 +119,8 @@ def up(
             )
         if founding:
             document["restore"] = wait_restored(folder, report)
-    sink.value(document, _describe_cluster(folder, document))
-    if warning := describe_override():
+    sink.print_result(document, _describe_cluster(folder, document))
+    if warning := describe_context_override():
         sink.note(warning)
 
 
@@ -184,7 +184,7 @@ def run(
         )
     with lock_folder(folder), interrupt_on_termination():
         try:
-            with sink.steps() as report:
+            with sink.report_steps() as report:
                 document = cluster.start_cluster(folder, nodes=nodes, profile=profile, report=report)
             watch(folder, document)
         except KeyboardInterrupt:
@@ -202,7 +202,7 @@ def stop_all(folder: DevFolder) -> tuple[list[str], list[str]]:
     killed = processes.stop(folder, names)
     if folder.plan.exists() and (folder.operator / "s3.json").exists():
         with suppress(DwError):  # a damaged directory is stopped all the same
-            cluster.write_cluster(folder, load_plan(folder))
+            cluster.write_cluster_file(folder, load_plan(folder))
     remove_contexts_of(folder.cluster)
     return names, killed
 
@@ -239,7 +239,9 @@ def status(sink: Output, directory: DirOption = None, context: ContextOption = N
         )
         for name, v in nodes
     )
-    sink.table(table("nodes", columns, rows), {"nodes": [{**cluster.view_document(v), "name": n} for n, v in nodes]})
+    sink.table(
+        table("nodes", columns, rows), {"nodes": [{**cluster.node_status_document(v), "name": n} for n, v in nodes]}
+    )
     if folder.federation.exists() and processes.live_pid(folder, RELAY) is None:
         sink.note(
             f"the relay between the regions is not running; run: dwctl dev up --dir {quote_for_shell(folder.root)}"
@@ -256,7 +258,7 @@ def down(sink: Output, directory: DirOption = None, context: ContextOption = Non
     names, killed = stop_all(folder)
     remark = f" ({', '.join(killed)} had to be killed)" if killed else ""
     text = f"stopped {counted(len(names), 'node')}{remark}; the data is kept" if names else "nothing to stop"
-    sink.value({"stopped": names, "killed": killed}, f"{folder.root}: {text}")
+    sink.print_result({"stopped": names, "killed": killed}, f"{folder.root}: {text}")
 
 
 @app.command(epilog="Example: dwctl dev kill n2")
@@ -282,7 +284,7 @@ def start(sink: Output, node: NodeArgument, directory: DirOption = None, context
     chosen = select_daemons(find_dev_folder(directory, context), node)
     for name in chosen.names:
         processes.start(chosen.folder, name)
-    cluster.write_cluster(chosen.folder, chosen.plan)
+    cluster.write_cluster_file(chosen.folder, chosen.plan)
     cluster.wait_ready(chosen.folder, [n for n in chosen.plan.nodes if n.name in chosen.names], sink.note)
     _report_action(sink, chosen, "started")
 
@@ -372,16 +374,16 @@ def _signal_daemons(chosen: Chosen, number: signal.Signals) -> None:
 
 
 def _report_action(sink: Output, chosen: Chosen, action: str) -> None:
-    cluster.write_cluster(chosen.folder, chosen.plan)
+    cluster.write_cluster_file(chosen.folder, chosen.plan)
     if chosen.plan.region:
-        federation.write_federation(DevFolder(root=chosen.folder.root.resolve().parent))
+        federation.refresh_federation_file(DevFolder(root=chosen.folder.root.resolve().parent))
     state = processes.process_state(chosen.folder, chosen.names[0]).value
-    sink.value({"node": chosen.label, "action": action, "state": state}, f"{chosen.label} {action}")
+    sink.print_result({"node": chosen.label, "action": action, "state": state}, f"{chosen.label} {action}")
 
 
 def _wait_for_restore_job(client: Client, folder: DevFolder) -> str:
     deadline = time.monotonic() + SETTLE_SECONDS
-    order = folder.identity(load_plan(folder).nodes[0].name) / "restore.sealed"
+    order = folder.identity_dir(load_plan(folder).nodes[0].name) / "restore.sealed"
     while time.monotonic() < deadline:
         ordered = order.exists()
         for job in client.ask(

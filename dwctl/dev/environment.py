@@ -14,7 +14,7 @@ from dwctl.context import find_cluster
 from dwctl.dev.selection import DirOption, find_dev_folder
 from dwctl.output import Output, print_exact
 from dwctl.session import ContextOption
-from dwd.base.client_variables import CONTEXT_VARIABLE, STALE, s3_variables, shell_lines
+from dwd.base.client_variables import CONTEXT_VARIABLE, STALE, format_shell_exports, s3_variables
 from dwd.base.errors import InvalidArgument
 
 EXAMPLES = (
@@ -45,7 +45,7 @@ def env(
     path = find_cluster(str(directory.absolute()) if directory else context).path.resolve()
     facts = {**_read_s3_settings(find_dev_folder(None, str(path)).cluster, path), "context": str(path)}
     if sink.as_json:
-        sink.value(facts, "")
+        sink.print_result(facts, "")
     else:
         print_exact("\n".join(_format_settings(reader, facts)))
 
@@ -79,7 +79,7 @@ def _format_settings(reader: Reader, facts: dict[str, str]) -> list[str]:
     variables[CONTEXT_VARIABLE] = facts["context"]
     match reader:
         case Reader.SHELL:
-            return shell_lines(variables)
+            return format_shell_exports(variables)
         case Reader.FISH:
             setting = [f"set -gx {name} {shlex.quote(value)}" for name, value in variables.items()]
             return [*(f"set -e {name}" for name in STALE), *setting]

@@ -15,7 +15,7 @@ from dwctl.context import read_cluster, remove_contexts_of, save_current_context
 from dwctl.dev import cluster, links, processes
 from dwctl.dev.federation_plan import RELAY, FederationPlan, FederationSpec, load_federation, plan_federation
 from dwctl.dev.layout import DevFolder, daemon_names, load_plan
-from dwctl.files import write_whole
+from dwctl.files import write_atomically
 from dwctl.session import Client, connected
 from dwd.base.errors import DwError, OutcomeUnknown, Unavailable
 from dwd.base.escaping import quote_for_shell
@@ -56,7 +56,7 @@ def stop_federation(folder: DevFolder) -> tuple[list[str], list[str]]:
     names = [f"{region.root.name}/{name}" for region in region_folders for name in daemon_names(region)]
     killed = processes.stop(folder, names) + processes.stop(folder, [RELAY])
     with suppress(DwError):  # a damaged directory is stopped all the same
-        write_federation(folder)
+        refresh_federation_file(folder)
     for region in (folder, *region_folders):
         remove_contexts_of(region.cluster)
     return names, killed
@@ -78,7 +78,7 @@ def start_relay(folder: DevFolder) -> None:
             return
 
 
-def write_federation(folder: DevFolder) -> None:
+def refresh_federation_file(folder: DevFolder) -> None:
     """Rewrites the federation's cluster.json with the current process IDs.
 
     Does nothing if the federation has never finished starting.
@@ -89,7 +89,7 @@ def write_federation(folder: DevFolder) -> None:
 
 def _write_cluster_file(folder: DevFolder, plan: FederationPlan) -> dict[str, Any]:
     clusters = {
-        name: cluster.write_cluster(folder.region(name), load_plan(folder.region(name))) for name in plan.regions
+        name: cluster.write_cluster_file(folder.region(name), load_plan(folder.region(name))) for name in plan.regions
     }
     first = plan.regions[0]
     key = cluster.read_key(folder.region(first))
@@ -107,7 +107,7 @@ def _write_cluster_file(folder: DevFolder, plan: FederationPlan) -> dict[str, An
             for name, member in clusters.items()
         },
     }
-    write_whole(folder.cluster, json.dumps(document, indent=2) + "\n", mode=0o600)
+    write_atomically(folder.cluster, json.dumps(document, indent=2) + "\n", mode=0o600)
     return document
 
 

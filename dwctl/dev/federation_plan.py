@@ -15,7 +15,7 @@ from dataclasses import asdict
 from itertools import permutations
 
 from dwctl.dev.layout import DevFolder, DevNode, Plan, Supervision, free_ports, write_plan
-from dwctl.files import write_whole
+from dwctl.files import write_atomically
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.escaping import quote_for_shell
 from dwd.base.frozen import frozen
@@ -149,8 +149,8 @@ def plan_federation(folder: DevFolder, spec: FederationSpec) -> FederationPlan:
         )
         write_plan(folder.region(name), region_plan)
     folder.node(RELAY).mkdir(exist_ok=True)
-    write_whole(folder.config(RELAY), "\n".join(lines) + "\n")
-    write_whole(folder.federation, json.dumps(asdict(plan), indent=2) + "\n")
+    write_atomically(folder.config(RELAY), "\n".join(lines) + "\n")
+    write_atomically(folder.federation, json.dumps(asdict(plan), indent=2) + "\n")
     return plan
 
 

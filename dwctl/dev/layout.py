@@ -18,7 +18,7 @@ from contextlib import ExitStack
 from dataclasses import asdict, replace
 from pathlib import Path
 
-from dwctl.files import write_whole
+from dwctl.files import write_atomically
 from dwd.base.errors import Busy, InvalidArgument, NotFound
 from dwd.base.escaping import quote_for_shell
 from dwd.base.frozen import frozen
@@ -127,7 +127,7 @@ class DevFolder:
     def config(self, name: str) -> Path:
         return self.node(name) / "dwd.toml"
 
-    def identity(self, name: str) -> Path:
+    def identity_dir(self, name: str) -> Path:
         return self.node(name) / "identity"
 
     def data(self, name: str) -> Path:
@@ -136,7 +136,7 @@ class DevFolder:
     def log(self, name: str) -> Path:
         return self.node(name) / "dwd.log"
 
-    def pid(self, name: str) -> Path:
+    def pid_file(self, name: str) -> Path:
         return self.node(name) / "dwd.pid"
 
 
@@ -240,7 +240,7 @@ def assign_sql_ports(folder: DevFolder, plan: Plan) -> Plan:
 def write_plan(folder: DevFolder, plan: Plan) -> None:
     """Writes the plan. Empty node fields are omitted, so that an older dwctl can read it."""
     nodes = [{key: value for key, value in asdict(node).items() if value} for node in plan.nodes]
-    write_whole(folder.plan, json.dumps({**asdict(plan), "nodes": nodes}, indent=2) + "\n")
+    write_atomically(folder.plan, json.dumps({**asdict(plan), "nodes": nodes}, indent=2) + "\n")
 
 
 def free_ports(count: int, *, supervised: bool = False) -> list[int]:
@@ -303,7 +303,7 @@ def write_config(folder: DevFolder, plan: Plan, node: DevNode) -> None:
         "[node]",
         f"name = {json.dumps(node.name)}",
         f"data_dir = {json.dumps(str(folder.data(node.name).resolve()))}",
-        f"identity_dir = {json.dumps(str(folder.identity(node.name).resolve()))}",
+        f"identity_dir = {json.dumps(str(folder.identity_dir(node.name).resolve()))}",
         f"zone = {json.dumps(node.zone)}",
         *([f"region = {json.dumps(plan.region)}"] if plan.region else []),
         "",
@@ -336,7 +336,7 @@ def write_config(folder: DevFolder, plan: Plan, node: DevNode) -> None:
         "",
         *_format_devices(folder.data(node.name).resolve(), plan.devices),
     ]
-    write_whole(folder.config(node.name), "\n".join(lines))
+    write_atomically(folder.config(node.name), "\n".join(lines))
 
 
 def _choose_postgres_section(folder: DevFolder, plan: Plan, node: DevNode) -> str:

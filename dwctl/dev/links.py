@@ -15,7 +15,7 @@ from enum import StrEnum
 
 from dwctl.dev.federation_plan import RELAY, load_federation
 from dwctl.dev.layout import DevFolder
-from dwctl.files import write_whole
+from dwctl.files import write_atomically
 from dwd.base.errors import InvalidArgument, Unavailable
 from dwd.base.escaping import quote_for_shell
 from dwd.base.frozen import frozen
@@ -67,7 +67,9 @@ def edit_rules(folder: DevFolder, edits: Mapping[Pair, Callable[[Rule], Rule]]) 
         fcntl.flock(lock, fcntl.LOCK_EX)
         rules = read_rules(folder)
         rules.update({pair: edit(rules.get(pair, Rule())) for pair, edit in edits.items()})
-        write_whole(folder.node(RELAY) / RULES, json.dumps([[*pair, asdict(rule)] for pair, rule in rules.items()]))
+        write_atomically(
+            folder.node(RELAY) / RULES, json.dumps([[*pair, asdict(rule)] for pair, rule in rules.items()])
+        )
     fetch_byte_counts(folder)
 
 

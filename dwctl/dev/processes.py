@@ -13,7 +13,7 @@ from enum import Enum
 from pathlib import Path
 
 from dwctl.dev.layout import DevFolder, Supervision, daemon_names, load_plan
-from dwctl.files import write_whole
+from dwctl.files import write_atomically
 from dwd.base.errors import Conflict, DwError, Unavailable
 from dwd.base.escaping import quote_for_shell
 
@@ -77,7 +77,7 @@ def run_daemon_command(*arguments: str, stdin: str = "", supervision: Supervisio
 def live_pid(folder: DevFolder, name: str) -> int | None:
     """Returns the daemon's PID, or None if it has exited or another program has reused the PID."""
     try:
-        pid = int(folder.pid(name).read_text())
+        pid = int(folder.pid_file(name).read_text())
         command = Path(f"/proc/{pid}/cmdline").read_bytes()
     except (OSError, ValueError):
         return None
@@ -98,7 +98,7 @@ def recover_pid_files(folder: DevFolder, names: list[str]) -> None:
             continue  # it ended meanwhile
         name = next((missing[argument] for argument in arguments if argument in missing), None)
         if name is not None and b"run" in arguments and b"--standby" not in arguments:  # not a supervisor's child
-            write_whole(folder.pid(name), f"{entry.name}\n")
+            write_atomically(folder.pid_file(name), f"{entry.name}\n")
 
 
 def _read_state_letter(pid: int) -> str:
@@ -132,7 +132,7 @@ def start(folder: DevFolder, name: str, command: Sequence[str] = ()) -> int:
             start_new_session=True,
             cwd=folder.node(name),
         )
-    write_whole(folder.pid(name), f"{process.pid}\n")
+    write_atomically(folder.pid_file(name), f"{process.pid}\n")
     return process.pid
 
 

@@ -9,7 +9,7 @@ from typing import cast
 
 from dwctl.dev import processes
 from dwctl.dev.layout import DevFolder
-from dwctl.files import write_whole
+from dwctl.files import write_atomically
 from dwctl.renewal import new_key
 
 LIFE = timedelta(days=825)
@@ -23,8 +23,8 @@ def ensure_s3_certificate(folder: DevFolder) -> None:
     processes.require_down(folder, "without TLS")
     key, certificate = create_self_signed_certificate("127.0.0.1")
     folder.s3_certificate.parent.mkdir(parents=True, exist_ok=True)
-    write_whole(folder.s3_key, key, mode=0o600)
-    write_whole(folder.s3_certificate, certificate)
+    write_atomically(folder.s3_key, key, mode=0o600)
+    write_atomically(folder.s3_certificate, certificate)
 
 
 def create_self_signed_certificate(address: str) -> tuple[str, str]:

@@ -141,7 +141,7 @@ def _to_text(lines: Iterable[Line]) -> str:
 
 
 def _format_status(status: admin_pb2.ClusterStatusReply) -> str:
-    head = "\n".join([status_page.title(status), *status_page.head(status), *status.reasons]) + "\n"
+    head = "\n".join([status_page.title(status), *status_page.summary_lines(status), *status.reasons]) + "\n"
     return "\n".join(
         [head, *(_to_text(lay_out_table(section, TEXT_COLUMNS)) for section in status_page.tables(status))]
     )

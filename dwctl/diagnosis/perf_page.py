@@ -61,7 +61,7 @@ def format_remarks(found: Sequence[Measured]) -> Iterator[str]:
     )
 
 
-def document(found: Sequence[Measured]) -> dict[str, Any]:
+def results_document(found: Sequence[Measured]) -> dict[str, Any]:
     return {"measured": [{"node": result.node, "part": result.part} | as_document(result.reply) for result in found]}
 
 

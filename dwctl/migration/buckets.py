@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING
 
 from dwctl.migration.minio_export import BUCKET_FILES
 from dwctl.migration.minio_lifecycle import translate_lifecycle
-from dwctl.migration.minio_policies import describe_stricter_access, is_same_policy, translate
+from dwctl.migration.minio_policies import describe_stricter_access, is_same_policy, translate_minio_policy
 from dwctl.migration.plan import Plan
 from dwctl.migration.source import Source
 from dwd.base.errors import DwError
-from dwd.base.units import first_few
+from dwd.base.units import join_first_few
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1.admin_pb2 import Bucket
@@ -112,7 +112,7 @@ class BucketPlanner:
         users = client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users
         granted = client.ask(client.access.ShowAccess, client.access_pb.ShowAccessRequest(bucket=bucket.name)).granted
         others = {bucket.owner, *(entry.grantee for entry in granted)} - {entry.name for entry in users if entry.admin}
-        return f"exists and is open to {first_few(sorted(others))}; delete it" if others else ""
+        return f"exists and is open to {join_first_few(sorted(others))}; delete it" if others else ""
 
     def _fetch_configuration(self, name: str) -> BucketConfigurationInfo:
         request = self._client.configuration_pb.GetBucketConfigurationRequest(bucket=name)
@@ -158,7 +158,7 @@ class BucketPlanner:
     def _plan_policy(self, name: str, document: str, current: str) -> None:
         plan, client = self._plan, self._client
         try:
-            translated = translate(json.loads(document or "{}"), of_bucket=True)
+            translated = translate_minio_policy(json.loads(document or "{}"), of_bucket=True)
         except (ValueError, RecursionError):
             plan.omissions.append(f"bucket {name}: its policy, which is not JSON")
             return

@@ -16,10 +16,15 @@ from typing import TYPE_CHECKING
 
 from dwctl.credentials import now_unix_ms
 from dwctl.migration.minio_export import IamExport, Key
-from dwctl.migration.minio_policies import describe_stricter_access, is_same_policy, limit_key_policy, translate
+from dwctl.migration.minio_policies import (
+    describe_stricter_access,
+    is_same_policy,
+    limit_key_policy,
+    translate_minio_policy,
+)
 from dwctl.migration.plan import Plan
 from dwd.base.errors import AlreadyExists, NotFound
-from dwd.base.units import first_few
+from dwd.base.units import join_first_few
 from dwd.base.validation.names import NAME_CHARACTERS_MAX
 
 if TYPE_CHECKING:
@@ -65,7 +70,7 @@ class IdentityPlanner:
         for user in sorted(export.users, key=lambda account: account.id):
             user_groups = {name: target for name, target in groups.items() if user.id in export.groups[name].members}
             if (disabled := [name for name in user_groups if not export.groups[name].enabled]) and user.enabled:
-                why = f"MinIO refuses all members of the disabled group {first_few(disabled)}"
+                why = f"MinIO refuses all members of the disabled group {join_first_few(disabled)}"
                 self._plan.notes.append(f"user {user.id} is disabled, because {why}")
             enabled = user.enabled and not disabled
             self._plan_user(user.id, keys.pop(user.id), export.of_users.get(user.id, ()), user_groups, enabled=enabled)
@@ -74,12 +79,12 @@ class IdentityPlanner:
             self._plan_user(self._root, keys.pop(self._root), (ROOT_POLICY,), {}, enabled=True)
         for parent, orphans in sorted(keys.items()):
             why = f"{parent} is not one of MinIO's own users; if it is the root user, pass --root"
-            self._plan.omissions.append(f"the keys {first_few([account.id for account in orphans])}: {why}")
+            self._plan.omissions.append(f"the keys {join_first_few([account.id for account in orphans])}: {why}")
         known = {account.id for account in export.users}
         outside = {*export.of_others, *export.of_groups.keys() - export.groups.keys(), *export.of_users.keys() - known}
         if outside:
             hint = "create roles for them with `dwctl role create`"
-            self._plan.omissions.append(f"the rights of {first_few(sorted(outside))}, from LDAP or OIDC; {hint}")
+            self._plan.omissions.append(f"the rights of {join_first_few(sorted(outside))}, from LDAP or OIDC; {hint}")
         self._plan.notes += [f"under {', '.join(names)}, {what}" for what, names in self._narrowed.items()]
         if undated := sorted(key.id for key in export.service_accounts if not key.is_expiry_known):
             self._plan.omissions.append(
@@ -102,9 +107,9 @@ class IdentityPlanner:
                 self._plan.conflicts.append(f"user {name} is not in the export; disable it, {_suggest_keep(name)}")
 
     def _plan_policy(self, name: str, policy: object, *, is_used: bool) -> None:
-        plan, client, translated = self._plan, self._client, translate(policy)
+        plan, client, translated = self._plan, self._client, translate_minio_policy(policy)
         if translated.dropped and is_used:
-            plan.notes.append(f"policy {name} loses {first_few(translated.dropped)}, which dwd does not have")
+            plan.notes.append(f"policy {name} loses {join_first_few(translated.dropped)}, which dwd does not have")
         if not translated.document:
             return
         if problem := translated.problem or plan.check("iam-policy", translated.document).problem:
@@ -166,7 +171,7 @@ class IdentityPlanner:
             existing = client.pb.User(enabled=True, no_new_buckets=True)
         elif more := list(_list_extra_rights(existing, keys, attached, groups.values())):
             plan.conflicts.append(
-                f"user {target} has {first_few(more)}, unlike the export; remove that, {_suggest_keep(target)}"
+                f"user {target} has {join_first_few(more)}, unlike the export; remove that, {_suggest_keep(target)}"
             )
             return
         held = {*policies, *(policy_name for group in groups for policy_name in self._get_group_policies(group))}
@@ -206,7 +211,7 @@ class IdentityPlanner:
         if unsafe and enabled:
             advice = f"limit and enable it yourself, and pass --keep-user {target} from then on"
             plan.omissions.append(
-                f"user {name} is disabled, because policy {first_few(unsafe)} would not limit it; {advice}"
+                f"user {name} is disabled, because policy {join_first_few(unsafe)} would not limit it; {advice}"
             )
         elif enabled and not existing.enabled:
             plan.notes.append(f"user {target} is disabled here, and stays so")
@@ -231,7 +236,7 @@ class IdentityPlanner:
         if is_off:
             plan.notes.append(f"key {key.id} is disabled or expired, and is left out")
             return
-        translated = translate(key.policy or {})
+        translated = translate_minio_policy(key.policy or {})
         policy = translated.document
         problem = translated.problem or self._check_field("key.id", key.id) or self._check_key_reuse(key)
         if key.policy is not None and not problem:
@@ -243,7 +248,7 @@ class IdentityPlanner:
             plan.omissions.append(f"key {key.id}: {problem or 'its secret must have 8 to 128 printable characters'}")
             return
         if translated.dropped:
-            plan.notes.append(f"key {key.id} loses {first_few(translated.dropped)}, which dwd does not have")
+            plan.notes.append(f"key {key.id} loses {join_first_few(translated.dropped)}, which dwd does not have")
         self._record_stricter_access(f"key {key.id}", key.policy or {})
         request = client.pb.CreateAccessKeyRequest(
             user=user, id=key.id, secret=key.secret, expires_unix_ms=key.expires_unix_ms, policy=policy
@@ -292,7 +297,7 @@ class IdentityPlanner:
         if policy is None or not key.has_policy:
             return policy is None and not key.has_policy
         stored = self._client.ask(self._client.iam.GetAccessKey, self._client.iam_pb.GetAccessKeyRequest(id=key.id))
-        return is_same_policy(stored.policy, translate(policy).document or "{}")
+        return is_same_policy(stored.policy, translate_minio_policy(policy).document or "{}")
 
     def _check_field(self, field: str, value: str) -> str:
         client = self._client

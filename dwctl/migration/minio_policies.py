@@ -56,7 +56,7 @@ class Translation:
     problem: str = ""
 
 
-def translate(policy: Any, *, of_bucket: bool = False) -> Translation:
+def translate_minio_policy(policy: Any, *, of_bucket: bool = False) -> Translation:
     translated, dropped, statements = list[Statement](), list[str](), None
     try:
         statements = _read_statements(policy)

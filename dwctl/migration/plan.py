@@ -68,12 +68,13 @@ class Plan:
             self.add_note_once("MinIO compatibility stays off, unless you first finalize the upgrade to dwd 1.3")
         return self._active_version >= MINIO_COMPATIBLE_VERSION
 
-    def additions(self) -> Counter[str]:
+    def count_additions(self) -> Counter[str]:
         return Counter(noun for noun, _ in self.steps)
 
     def lines(self) -> list[str]:
         added = [
-            counted(count, noun, noun.replace("policy", "policie") + "s") for noun, count in self.additions().items()
+            counted(count, noun, noun.replace("policy", "policie") + "s")
+            for noun, count in self.count_additions().items()
         ]
         return [
             f"add {', '.join(added)}" if added else "nothing to add: the users, policies and buckets are here",

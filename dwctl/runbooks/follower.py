@@ -17,7 +17,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from dwctl.interrupts import interrupt_on_termination
-from dwctl.invocation import current
+from dwctl.invocation import current_invocation
 from dwctl.jobs import AGAIN_SECONDS, SILENT_SECONDS_MAX
 from dwctl.output import Output
 from dwctl.runbooks import page
@@ -53,7 +53,7 @@ class Follower:
         self._job, self._context, self._sink, self._scripts, self._attend = job, context, sink, scripts, attend
         self._shown: dict[str, tuple[str, str]] = {}
         self._unreported: pb.RunbookWord | None = None
-        self._last_reply_at, self._deadline = time.monotonic(), current().deadline()
+        self._last_reply_at, self._deadline = time.monotonic(), current_invocation().deadline()
 
     def follow(self) -> None:
         """Shows the run's progress until the run ends. The run continues if dwctl is interrupted.
@@ -195,7 +195,7 @@ def run_script(
 def print_run_result(run: pb.RunbookRun, sink: Output) -> None:
     """Prints the end of a run. Raises DwError when it failed, Conflict when it was cancelled."""
     see = f"see `dwctl runbook status {run.job}`"
-    sink.value(page.document(run), f"\n{run.job} done; {run.outcome}" if run.state == "done" else "")
+    sink.print_result(page.run_document(run), f"\n{run.job} done; {run.outcome}" if run.state == "done" else "")
     if run.state == "failed":
         raise DwError("runbook.failed", f"{run.job} failed: {run.outcome}", hint=see, job=run.job)
     if run.state == "cancelled":

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from dwctl.output import Output, print_line
 from dwctl.session import as_document
-from dwctl.tables import when
+from dwctl.tables import format_utc
 from dwd.base.escaping import escape_invisible
 from dwd.base.units import format_duration
 
@@ -20,7 +20,7 @@ MARGIN = 11
 _COLOURS = {"done": "green", "planned": "cyan", "skipped": "dim", "failed": "red", "abandoned": "red"}
 
 
-def document(run: pb.RunbookRun) -> dict[str, Any]:
+def run_document(run: pb.RunbookRun) -> dict[str, Any]:
     """Converts a run to a JSON document, decoding the JSON input and output of each step."""
     fields = as_document(run)
     for step in fields["steps"]:
@@ -30,7 +30,7 @@ def document(run: pb.RunbookRun) -> dict[str, Any]:
 
 def show_head(run: pb.RunbookRun) -> None:
     given = "".join(f" {name}={escape_invisible(value)}" for name, value in sorted(run.parameters.items()) if value)
-    how = f"{run.job}, started {when(run.began_unix_ms)} by" if run.job else "dry run with the permissions of"
+    how = f"{run.job}, started {format_utc(run.began_unix_ms)} by" if run.job else "dry run with the permissions of"
     print_line(f"{run.runbook}{given}\n{how} {run.started_by}\n")
 
 
@@ -48,7 +48,7 @@ def show_step(step: pb.RunbookStep) -> None:
     if step.text:  # it holds parameters and keys, which Markdown would alter
         print_line(indent(step.text.strip(), " " * MARGIN))
     lines = [
-        f"{reply.by}, {when(reply.unix_ms)}: {'' if reply.agrees else 'no. '}"
+        f"{reply.by}, {format_utc(reply.unix_ms)}: {'' if reply.agrees else 'no. '}"
         f"{reply.text or ('ok' if reply.agrees else '')}"
         for reply in step.replies
     ]

@@ -21,7 +21,7 @@ class Cell:
     value: float | None = None
 
     @property
-    def order(self) -> tuple[float, str]:
+    def sort_key(self) -> tuple[float, str]:
         return (0.0, natural_sort_key(self.text)) if self.value is None else (self.value, "")
 
 
@@ -59,7 +59,7 @@ def seconds(value: float | None, *, slow: float | None = None) -> Cell:
     return Cell(text + unit, "yellow" if slow is not None and abs(value) >= slow else "", value)
 
 
-def share(value: float | None, *, high: float = 0.85) -> Cell:
+def percentage(value: float | None, *, high: float = 0.85) -> Cell:
     if value is None:
         return UNKNOWN
     return Cell(f"{value:.0%}", "yellow" if value >= high else "", value)

@@ -95,7 +95,7 @@ def _render_panel(
     number: int, panel: Panel, rows: list[Row], view: View, width: int, count: int, *, live: bool
 ) -> list[Line]:
     focused = live and number == view.focus
-    position = view.position(panel, rows) if focused else 0
+    position = view.cursor_position(panel, rows) if focused else 0
     first = max(0, min(position - count // 2, len(rows) - count))
     on_screen = rows[first : first + count]
     column, descending = view.sort_order(panel)

@@ -8,7 +8,7 @@ from functools import partial
 from itertools import starmap
 from typing import TYPE_CHECKING
 
-from dwctl.tables import COLOURS, ID_CHARS, Column, Table, table, when
+from dwctl.tables import COLOURS, ID_CHARS, Column, Table, format_utc, table
 from dwctl.top import cells
 from dwctl.top.cells import UNKNOWN, Cell
 from dwctl.top.rates import Flow, Rates
@@ -66,54 +66,54 @@ def as_table(panel: Panel, rows: Iterable[Row]) -> Table:
     )
 
 
-def figure_column(name: str, rank: int) -> Column:
+def numeric_column(name: str, rank: int) -> Column:
     return Column(name=name, rank=rank, is_number=True)
 
 
 NODE_COLUMNS = (
     *(Column(name="node"), Column(name="state"), Column(name="zone", rank=5)),
-    *(figure_column("req/s", 0), figure_column("5xx/s", 6), figure_column("in/s", 3), figure_column("out/s", 3)),
+    *(numeric_column("req/s", 0), numeric_column("5xx/s", 6), numeric_column("in/s", 3), numeric_column("out/s", 3)),
     *(
-        figure_column("p50", 7),
-        figure_column("p99", 1),
-        figure_column("cpu", 2),
-        figure_column("mem", 4),
-        figure_column("loop", 4),
+        numeric_column("p50", 7),
+        numeric_column("p99", 1),
+        numeric_column("cpu", 2),
+        numeric_column("mem", 4),
+        numeric_column("loop", 4),
     ),
-    *(figure_column("sync", 6), figure_column("behind", 7), figure_column("clock", 8), figure_column("leads", 6)),
+    *(numeric_column("sync", 6), numeric_column("behind", 7), numeric_column("clock", 8), numeric_column("leads", 6)),
     *(
-        figure_column("stored", 8),
-        figure_column("disk", 4),
+        numeric_column("stored", 8),
+        numeric_column("disk", 4),
         Column(name="version", rank=10),
         Column(name="requests", rank=9),
     ),
 )
 SHARD_COLUMNS = (
     *(Column(name="shard"), Column(name="state", rank=1), Column(name="leader", rank=1)),
-    *(figure_column("ops/s", 0), figure_column("reads", 6), figure_column("writes", 6), figure_column("cpu", 5)),
+    *(numeric_column("ops/s", 0), numeric_column("reads", 6), numeric_column("writes", 6), numeric_column("cpu", 5)),
     *(
-        figure_column("objects", 2),
-        figure_column("size", 4),
-        figure_column("limit", 1),
+        numeric_column("objects", 2),
+        numeric_column("size", 4),
+        numeric_column("limit", 1),
         Column(name="pressure", rank=3),
     ),
-    *(figure_column("behind", 4), figure_column("term", 9), figure_column("log", 9), Column(name="voters", rank=7)),
+    *(numeric_column("behind", 4), numeric_column("term", 9), numeric_column("log", 9), Column(name="voters", rank=7)),
     Column(name="keys", rank=8),
 )
 TRAFFIC_COLUMNS = (
-    *(Column(name="operation"), figure_column("req/s", 0), figure_column("4xx/s", 3), figure_column("5xx/s", 2)),
-    *(figure_column("p50", 2), figure_column("p90", 4), figure_column("p99", 1), Column(name="share", rank=5)),
+    *(Column(name="operation"), numeric_column("req/s", 0), numeric_column("4xx/s", 3), numeric_column("5xx/s", 2)),
+    *(numeric_column("p50", 2), numeric_column("p90", 4), numeric_column("p99", 1), Column(name="share", rank=5)),
 )
 JOB_COLUMNS = (
-    *(Column(name="job"), Column(name="kind"), Column(name="progress", rank=2), figure_column("done", 1)),
-    *(figure_column("age", 3), Column(name="runner", rank=4), Column(name="step")),
+    *(Column(name="job"), Column(name="kind"), Column(name="progress", rank=2), numeric_column("done", 1)),
+    *(numeric_column("age", 3), Column(name="runner", rank=4), Column(name="step")),
 )
 ALERT_COLUMNS = (
-    *(Column(name="severity"), Column(name="alert", rank=1), Column(name="state"), figure_column("age", 2)),
+    *(Column(name="severity"), Column(name="alert", rank=1), Column(name="state"), numeric_column("age", 2)),
     Column(name="what"),
 )
 EVENT_COLUMNS = (
-    figure_column("time", 0),
+    numeric_column("time", 0),
     Column(name="event", rank=2),
     Column(name="kind", rank=1),
     Column(name="what"),
@@ -153,7 +153,7 @@ def _build_node_rows(status: admin_pb2.ClusterStatusReply, rates: Rates) -> Iter
         row = (
             *(Cell(node.name or node.id, "bold"), _render_node_state(node), Cell(node.zone or "-")),
             *_render_traffic(rates.nodes.get(node.id)),
-            cells.share(rates.cores.get(node.id)),
+            cells.percentage(rates.cores.get(node.id)),
             cells.size(node.memory_bytes + node.child_memory_bytes if up else None),
             cells.seconds(node.loop_lag_seconds if up else None, slow=SLOW_LOOP_SECONDS),
             cells.seconds(node.sync_seconds or None, slow=SLOW_SYNC_SECONDS),
@@ -161,7 +161,7 @@ def _build_node_rows(status: admin_pb2.ClusterStatusReply, rates: Rates) -> Iter
             cells.seconds(node.clock_offset_seconds if up else None, slow=CLOCK_SECONDS),
             cells.count(leads[node.id]),
             cells.size(sum(device.used_bytes for device in disks) if disks else None),
-            cells.share(max((1 - device.free_bytes / device.total_bytes for device in disks), default=None)),
+            cells.percentage(max((1 - device.free_bytes / device.total_bytes for device in disks), default=None)),
             *(Cell(node.version or "-", "dim"), Cell(drawn, "cyan")),
         )
         yield Row(key=node.id, cells=row, details=partial(_describe_node, node, devices.get(node.id, [])))
@@ -194,7 +194,7 @@ def _describe_node(node: admin_pb2.NodeInfo, devices: Iterable[admin_pb2.DeviceI
     if node.HasField("uptime_seconds"):
         yield "uptime", format_duration(node.uptime_seconds)
     if node.maintenance_until_unix_ms:
-        yield "maintenance", f"until {when(node.maintenance_until_unix_ms)} {node.maintenance_reason}"
+        yield "maintenance", f"until {format_utc(node.maintenance_until_unix_ms)} {node.maintenance_reason}"
     for device in devices:
         room = f", {format_bytes(device.used_bytes)} used, {format_bytes(device.free_bytes)} free"
         reason = f": {device.reason}" if device.reason else ""
@@ -237,8 +237,18 @@ def _render_load(shard: shards_pb2.ShardInfo | None) -> tuple[Cell, ...]:
         return (UNKNOWN,) * 8
     load = shard.load
     return (
-        *(cells.count(load.operations), cells.count(load.reads), cells.count(load.writes), cells.share(load.processor)),
-        *(cells.count(shard.objects), cells.size(shard.bytes), cells.share(shard.pressure), cells.bar(shard.pressure)),
+        *(
+            cells.count(load.operations),
+            cells.count(load.reads),
+            cells.count(load.writes),
+            cells.percentage(load.processor),
+        ),
+        *(
+            cells.count(shard.objects),
+            cells.size(shard.bytes),
+            cells.percentage(shard.pressure),
+            cells.bar(shard.pressure),
+        ),
     )
 
 
@@ -281,7 +291,7 @@ def _build_job_row(job: jobs_pb2.JobInfo) -> Row:
     waits = job_display.describe_blocker(job_display.Seen(job=job))
     doing = "  ".join(filter(None, (job_display.format_job_step(job), job_display.format_job_counts(job), waits)))
     row = (
-        *(Cell(job.job, "bold"), Cell(job.kind), cells.bar(done, high=2), cells.share(done, high=2)),
+        *(Cell(job.job, "bold"), Cell(job.kind), cells.bar(done, high=2), cells.percentage(done, high=2)),
         *(cells.seconds(max(0, job.now_unix_ms - job.created_unix_ms) / 1000), Cell(job.runner_name or "-")),
         Cell(doing, "yellow" if waits or job.state == "paused" else ""),
     )
@@ -314,7 +324,7 @@ def _build_alert_row(rank: int, alert: alerts_pb2.AlertInfo, now_unix_ms: int) -
 def event_row(number: int, event: events_pb2.Event) -> Row:
     style = "yellow" if event.severity == "warning" else ""
     row = (Cell(clock_time(event.unix_ms), "dim", number), Cell(event.id, "dim"), Cell(event.kind, "cyan"))
-    facts = {"at": when(event.unix_ms), "about": ", ".join(event.about), "caused by": event.cause, "by": event.by}
+    facts = {"at": format_utc(event.unix_ms), "about": ", ".join(event.about), "caused by": event.cause, "by": event.by}
     return Row(
         key=event.id,
         cells=(*row, Cell(event.text, style)),
@@ -324,4 +334,4 @@ def event_row(number: int, event: events_pb2.Event) -> Row:
 
 def clock_time(unix_ms: int) -> str:
     """Renders the time of day in UTC: "12:00:00Z"."""
-    return when(unix_ms).rpartition(" ")[2]
+    return format_utc(unix_ms).rpartition(" ")[2]

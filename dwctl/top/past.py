@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
-from dwctl.commands.features.metrics.figures import choose_step_seconds, values_of
+from dwctl.commands.features.metrics.figures import choose_step_seconds, values_per_step
 from dwctl.session import STATUS_SECONDS, Client, as_document
-from dwctl.tables import Column, Line, when
+from dwctl.tables import Column, Line, format_utc
 from dwctl.top import cells
 from dwctl.top.cells import Cell
-from dwctl.top.panels import EVENT_COLUMNS, Panel, Row, event_row, figure_column
+from dwctl.top.panels import EVENT_COLUMNS, Panel, Row, event_row, numeric_column
 from dwd.base.frozen import frozen
 from dwd.base.units import natural_sort_key
 
@@ -41,12 +41,12 @@ _HEAD = (
     ("p99", "p99", cells.seconds, "", "magenta"),
     ("in", "received", cells.size, "/s", "green"),
     ("out", "sent", cells.size, "/s", "green"),
-    ("cpu", "cores", cells.share, "", "yellow"),
+    ("cpu", "cores", cells.percentage, "", "yellow"),
 )
-_FIGURES = (figure_column("req/s", 0), figure_column("5xx/s", 2), figure_column("p50", 6), figure_column("p99", 1))
+_FIGURES = (numeric_column("req/s", 0), numeric_column("5xx/s", 2), numeric_column("p50", 6), numeric_column("p99", 1))
 NODE_COLUMNS = (
-    *(Column(name="node"), *_FIGURES, figure_column("in/s", 5), figure_column("out/s", 5)),
-    *(figure_column("cpu", 3), figure_column("peak mem", 4), Column(name="requests", rank=2)),
+    *(Column(name="node"), *_FIGURES, numeric_column("in/s", 5), numeric_column("out/s", 5)),
+    *(numeric_column("cpu", 3), numeric_column("peak mem", 4), Column(name="requests", rank=2)),
 )
 
 
@@ -93,7 +93,7 @@ class Past:
         results = dict(zip(_SERIES_QUERIES, self.courses.results, strict=False))
         result = results.get((name, "node" if node else ""))
         matches = [series for series in result.series if series.labels.get("node", "") == node] if result else []
-        return values_of(matches[0], self.courses) if matches else []
+        return values_per_step(matches[0], self.courses) if matches else []
 
 
 def fetch_history(client: Client, seconds: int, width: int) -> Past:
@@ -113,10 +113,13 @@ def fetch_history(client: Client, seconds: int, width: int) -> Past:
 
 
 def title(past: Past) -> str:
-    return f"averages from {when(past.whole.end_unix_ms - past.seconds * 1000)} to {when(past.whole.end_unix_ms)}"
+    return (
+        f"averages from {format_utc(past.whole.end_unix_ms - past.seconds * 1000)} "
+        f"to {format_utc(past.whole.end_unix_ms)}"
+    )
 
 
-def head(past: Past, width: int) -> Iterator[Line]:
+def render_history_header(past: Past, width: int) -> Iterator[Line]:
     yield [(f" {title(past)}", "bold")]
     total = past.totals_by("").get("", {})
     for label, name, render, unit, style in _HEAD:
@@ -135,7 +138,7 @@ def panels(past: Past) -> tuple[Panel, ...]:
                 cells.size(stats.get("received", 0)),
                 cells.size(stats.get("sent", 0)),
             ),
-            *(cells.share(stats.get("cores")), cells.size(stats.get("memory"))),
+            *(cells.percentage(stats.get("cores")), cells.size(stats.get("memory"))),
             Cell(_draw_peaks(past.timeline("requests", name), NODE_CELLS), "cyan"),
         )
         nodes.append(Row(key=name, cells=row))

@@ -51,9 +51,9 @@ class View:
         column, descending = self.sort_order(panel)
         wanted = self.wanted.casefold()
         matches = (row for row in panel.rows if not wanted or any(wanted in cell.text.casefold() for cell in row.cells))
-        return sorted(matches, key=lambda row: row.cells[column].order, reverse=descending)
+        return sorted(matches, key=lambda row: row.cells[column].sort_key, reverse=descending)
 
-    def position(self, panel: Panel, rows: Sequence[Row]) -> int:
+    def cursor_position(self, panel: Panel, rows: Sequence[Row]) -> int:
         key = self.cursor.get(panel.name)
         return next((number for number, row in enumerate(rows) if row.key == key), 0)
 
@@ -102,6 +102,6 @@ class View:
 
     def _select_row(self, key: str, panel: Panel) -> None:
         if (key in MOVES or key == "enter") and (rows := self.rows(panel)):
-            position = self.position(panel, rows) + MOVES.get(key, 0)
+            position = self.cursor_position(panel, rows) + MOVES.get(key, 0)
             self.cursor[panel.name] = rows[max(0, min(len(rows) - 1, position))].key
             self.opened, self.scrolled = key == "enter", 0

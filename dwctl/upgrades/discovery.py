@@ -11,11 +11,11 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from dwctl import live_view
-from dwctl.invocation import current
+from dwctl.invocation import current_invocation
 from dwctl.releases import is_older_release
 from dwctl.session import STATUS_SECONDS, Client, admin, cluster_status
 from dwd.base.errors import DwError, OutcomeUnknown, VersionRefused
-from dwd.base.units import first_few, natural_sort_key
+from dwd.base.units import join_first_few, natural_sort_key
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import upgrades_pb2
@@ -28,7 +28,7 @@ RETURN_SECONDS = 180.0
 
 
 @contextmanager
-def upgrade_client(context: str | None) -> Iterator[Client]:
+def connect_for_upgrade(context: str | None) -> Iterator[Client]:
     """Connects to a node that has the upgrade API, and yields its client.
 
     Raises VersionRefused if no such node responds, and DwError if connecting fails.
@@ -51,7 +51,7 @@ def _connect_to_capable_node(first: Client) -> Iterator[Client]:
         raise VersionRefused(
             NOBODY_KNOWS,
             f"all reachable nodes run {first.version}, which does not support managed upgrades",
-            hint=f"{first_few(silent)} may support them; retry once it is back" if silent else BY_HAND,
+            hint=f"{join_first_few(silent)} may support them; retry once it is back" if silent else BY_HAND,
         )
     # Tokens are accepted at different addresses, which only the token's context lists.
     with connect(
@@ -97,7 +97,7 @@ def wait_for_rollback(context: str | None, nodes: Collection[str], left: str) ->
     A job that rolls back to 1.0 cannot confirm this itself, because the last node switches releases only after it has
     ended the job.
     """
-    deadline, late = current().deadline(RETURN_SECONDS), list(nodes)
+    deadline, late = current_invocation().deadline(RETURN_SECONDS), list(nodes)
     for status in live_view.poll_cluster(lambda: admin(context), cluster_status, patient=True):
         if not isinstance(status, DwError):
             late = [node.name for node in status.nodes if node.name in nodes and node.version in {"", left}]
@@ -106,6 +106,6 @@ def wait_for_rollback(context: str | None, nodes: Collection[str], left: str) ->
         if time.monotonic() >= deadline:
             raise OutcomeUnknown(
                 "upgrade.not_back",
-                f"the rollback job has finished, but some nodes are not back yet: {first_few(late)}",
+                f"the rollback job has finished, but some nodes are not back yet: {join_first_few(late)}",
                 hint="see `dwctl node list`; on those nodes, check `dwd slot list` and the log",
             )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
-from dwctl.tables import Column, Table, table, to_rich_text, when
+from dwctl.tables import Column, Table, format_utc, table, to_rich_text
 from dwctl.views.job_display import Seen, format_job_line
 from dwd.base.units import format_duration
 
@@ -22,7 +22,7 @@ def checks_table(checks: Iterable[upgrades_pb2.UpgradeCheck]) -> Table:
     return table("checks", columns, ((check.check, check.state, check.found) for check in checks))
 
 
-def remedies(checks: Iterable[upgrades_pb2.UpgradeCheck]) -> Iterator[str]:
+def format_blocker_advice(checks: Iterable[upgrades_pb2.UpgradeCheck]) -> Iterator[str]:
     """Yields a line of advice for each pre-flight check that blocks the upgrade."""
     for item in checks:
         if item.state == "blocks":
@@ -34,8 +34,8 @@ def status_lines(found: upgrades_pb2.UpgradeStatus) -> Iterator[str]:
     if found.stale:
         yield "warning: the control group has no leader, so this may be out of date"
     if (info := found.upgrade).number:
-        yield f"upgrade {info.number}: started by {info.by} at {when(info.started_unix_ms)}, method {info.method}"
-        yield f"phase: {info.phase} since {when(info.phase_unix_ms)}"
+        yield f"upgrade {info.number}: started by {info.by} at {format_utc(info.started_unix_ms)}, method {info.method}"
+        yield f"phase: {info.phase} since {format_utc(info.phase_unix_ms)}"
     facts = {
         "reason": "" if info.reason in found.summary else info.reason,
         "canary": info.soaked or info.canary,
@@ -103,8 +103,8 @@ def history_table(upgrades: Iterable[upgrades_pb2.UpgradeInfo]) -> Table:
             upgrade.source,
             upgrade.target,
             upgrade.phase,
-            when(upgrade.started_unix_ms),
-            when(upgrade.phase_unix_ms),
+            format_utc(upgrade.started_unix_ms),
+            format_utc(upgrade.phase_unix_ms),
             upgrade.by,
             upgrade.reason or "-",
         )

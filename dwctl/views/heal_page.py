@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from dwctl.tables import Column, Table, table, to_rich_text, when
+from dwctl.tables import Column, Table, format_utc, table, to_rich_text
 from dwd.base.redundancy import describe_single_copies
 from dwd.base.units import counted, format_bytes, format_duration, natural_sort_key
 
@@ -79,7 +79,7 @@ def urgency_table(found: heal_pb2.HealStatusReply) -> Table:
     return table("to do", columns, rows)
 
 
-def devices(found: heal_pb2.HealStatusReply) -> Table:
+def devices_table(found: heal_pb2.HealStatusReply) -> Table:
     names = {node.id: node.name or node.id for node in found.nodes}
     columns = (
         "node",
@@ -108,7 +108,7 @@ def devices(found: heal_pb2.HealStatusReply) -> Table:
     return table("devices", columns, rows)
 
 
-def nodes(found: heal_pb2.HealStatusReply) -> Table:
+def nodes_table(found: heal_pb2.HealStatusReply) -> Table:
     columns = (
         "node",
         Column(name="state", is_state=True),
@@ -156,7 +156,7 @@ def deferred_repairs_table(found: heal_pb2.HealStatusReply) -> Table:
     return table("parked", columns, rows)
 
 
-def repairs(found: heal_pb2.ListRepairsReply, names: dict[str, str]) -> Table:
+def repairs_table(found: heal_pb2.ListRepairsReply, names: dict[str, str]) -> Table:
     columns = (
         "when",
         Column(name="state", is_state=True),
@@ -174,7 +174,7 @@ def repairs(found: heal_pb2.ListRepairsReply, names: dict[str, str]) -> Table:
     )
     rows = [
         (
-            when(r.at_ms),
+            format_utc(r.at_ms),
             r.state,
             r.cause,
             r.block,
@@ -204,10 +204,10 @@ def render_heal_page(
     style = "bold red" if found.violated else "bold green" if known and not found.degraded else "bold yellow"
     parts: list[RenderableType] = [Text(title(found), style=style)]
     if most_bytes:
-        parts.append(Text(bar(most_bytes - found.todo_bytes, most_bytes), style="cyan"))
+        parts.append(Text(render_progress_bar(most_bytes - found.todo_bytes, most_bytes), style="cyan"))
     parts += [Text(f"  - {alarm}", style="red") for alarm in found.alarms]
     parts += [Text(line) for line in summary_lines(found, now_ms)]
-    shown = [urgency_table(found), nodes(found), devices(found)]
+    shown = [urgency_table(found), nodes_table(found), devices_table(found)]
     if found.parked:
         shown.append(deferred_repairs_table(found))
     used = len(parts)
@@ -223,7 +223,7 @@ def render_heal_page(
     return Group(*parts)
 
 
-def bar(done: int, total: int) -> str:
+def render_progress_bar(done: int, total: int) -> str:
     share = min(1.0, max(0.0, done / total)) if total else 1.0
     full = int(share * BAR_CELLS)
     return f"[{'█' * full}{'░' * (BAR_CELLS - full)}] {share:.0%}, {format_bytes(done)} of {format_bytes(total)}"

@@ -35,7 +35,7 @@ Show = Callable[[Seen], None]
 
 
 @contextmanager
-def display(sink: Output) -> Iterator[Show]:
+def open_job_display(sink: Output) -> Iterator[Show]:
     """Yields a callback that displays each job update."""
     if sink.as_json:
         yield lambda _seen: None
@@ -89,7 +89,7 @@ class Bar:
         total = job.total or len(job.steps) + 1
         done = job.done if job.total else job.step
         speed = self._progress.tasks[self._task].speed
-        rate = f"  {amount(int(speed), job.unit)}/s" if speed and job.total else ""
+        rate = f"  {format_amount(int(speed), job.unit)}/s" if speed and job.total else ""
         self._progress.update(
             self._task,
             completed=total if job.state == "done" else done,
@@ -117,7 +117,7 @@ def format_job_counts(job: jobs_pb2.JobInfo) -> str:
     if not job.total:
         return ""
     done = format_bytes(job.done) if job.unit == BYTES else f"{job.done:,}"
-    return f"{done} of {amount(job.total, job.unit)}"
+    return f"{done} of {format_amount(job.total, job.unit)}"
 
 
 def describe_blocker(seen: Seen) -> str:
@@ -128,5 +128,5 @@ def describe_blocker(seen: Seen) -> str:
     return f"waiting for: {seen.job.blocker}" if seen.job.blocker else ""
 
 
-def amount(count: int, unit: str) -> str:
+def format_amount(count: int, unit: str) -> str:
     return format_bytes(count) if unit == BYTES else f"{count:,} {unit}".rstrip()

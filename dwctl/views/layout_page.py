@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import layout_pb2
 
-from dwctl.tables import Column, Table, table, when
+from dwctl.tables import Column, Table, format_utc, table
 from dwd.base.units import counted, format_bytes
 
 LEVELS = ("zones", "racks", "nodes", "devices")
 _STEP = "· "
 
 
-def head(view: layout_pb2.LayoutView) -> Iterator[str]:
+def summary_lines(view: layout_pb2.LayoutView) -> Iterator[str]:
     """Yields the lines that summarize the current layout, and any older or staged layouts."""
     if not view.epoch:
         yield "no layout yet: no device has been added"
@@ -36,7 +36,7 @@ def head(view: layout_pb2.LayoutView) -> Iterator[str]:
         yield f"staged: layout {view.staged.epoch}, plan {view.staged.hash[:16]} (`dwctl layout apply`)"
 
 
-def devices(view: layout_pb2.LayoutView, *, tree: bool) -> Table:
+def devices_table(view: layout_pb2.LayoutView, *, tree: bool) -> Table:
     """Builds a table with a row for each device.
 
     With `tree`, the devices are nested under total rows for zones, racks and nodes. Levels that add no information are
@@ -60,7 +60,7 @@ def devices(view: layout_pb2.LayoutView, *, tree: bool) -> Table:
     return table("devices", columns, rows)
 
 
-def epochs(view: layout_pb2.LayoutView) -> Table:
+def epochs_table(view: layout_pb2.LayoutView) -> Table:
     columns = (
         Column(name="epoch", is_number=True),
         "applied",
@@ -69,7 +69,7 @@ def epochs(view: layout_pb2.LayoutView) -> Table:
         Column(name="state", is_state=True),
     )
     rows = [
-        (str(e.epoch), when(e.applied_unix_ms), str(e.devices), str(e.blocks), _classify_epoch(view, e))
+        (str(e.epoch), format_utc(e.applied_unix_ms), str(e.devices), str(e.blocks), _classify_epoch(view, e))
         for e in view.epochs
     ]
     return table("layouts", columns, rows)

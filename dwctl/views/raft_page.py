@@ -36,15 +36,15 @@ def title(found: consensus_pb2.RaftStatusReply) -> str:
         "in joint consensus": sum(1 for g in groups if g.joint),
         "asleep": sum(1 for g in groups if g.hibernating),
         "pinned by an operator": sum(1 for g in groups if g.membership == "pinned"),
-        "snapshots in transfer": sum(1 for g in groups for _ in transfers(g)),
+        "snapshots in transfer": sum(1 for g in groups for _ in list_snapshot_transfers(g)),
     }
     parts += [f"{count} {what}" for what, count in troubles.items() if count]
     if found.recovery_epoch:
-        parts.append(f"recovery epoch {epoch_name(found.recovery_epoch)}")
+        parts.append(f"recovery epoch {format_recovery_epoch(found.recovery_epoch)}")
     return ", ".join(parts)
 
 
-def epoch_name(epoch: int) -> str:
+def format_recovery_epoch(epoch: int) -> str:
     """Formats a recovery epoch as COUNT.RANDOM.
 
     COUNT is the number of recoveries from a lost quorum. RANDOM distinguishes two recoveries with the same count.
@@ -117,7 +117,7 @@ def _build_node_table(status: consensus_pb2.RaftStatusReply) -> Table:
     return table("nodes", (Column(name="node"), Column(name="state", is_state=True), "clock", "log sync"), rows)
 
 
-def members(found: consensus_pb2.RaftStatusReply) -> Table:
+def members_table(found: consensus_pb2.RaftStatusReply) -> Table:
     """Builds a table of the members of the groups in the status reply."""
     return _build_member_table(found.groups, node_names_by_id(found), with_group=False)
 
@@ -151,7 +151,7 @@ def render_raft_page(
             )
         used += min(room, len(listed.rows)) + 4
     for index, group in enumerate(blocks):
-        lines = 4 + len(group.members) + sum(1 for _ in transfers(group))
+        lines = 4 + len(group.members) + sum(1 for _ in list_snapshot_transfers(group))
         rest = 1 if index + 1 < len(blocks) else 0  # the line that says so must fit too
         if height is not None and used + lines + rest > height:
             parts.append(
@@ -177,7 +177,7 @@ def _is_noteworthy(group: consensus_pb2.RaftGroup) -> bool:
         or group.joint
         or bool(group.doing)
         or any(_describe_problem(m) for m in group.members)
-        or any(transfers(group))
+        or any(list_snapshot_transfers(group))
     )
 
 
@@ -338,7 +338,7 @@ def _format_hash(member: consensus_pb2.RaftMember | None) -> str:
 # -- transfers -----------------------------------------------------------------------------------------------------
 
 
-def transfers(group: consensus_pb2.RaftGroup) -> Iterator[tuple[str, consensus_pb2.SnapshotTransfer]]:
+def list_snapshot_transfers(group: consensus_pb2.RaftGroup) -> Iterator[tuple[str, consensus_pb2.SnapshotTransfer]]:
     """Yields each snapshot transfer in the group, as a pair of receiving node and progress.
 
     The receiver's own report is used if there is one, and otherwise the leader's.
@@ -351,14 +351,14 @@ def transfers(group: consensus_pb2.RaftGroup) -> Iterator[tuple[str, consensus_p
 
 
 def _build_transfer_rows(group: consensus_pb2.RaftGroup, names: Mapping[str, str]) -> Iterator[tuple[str, ...]]:
-    for node, moving in transfers(group):
+    for node, moving in list_snapshot_transfers(group):
         source = names.get(moving.source, moving.source) or "-"
         sizes = (str(moving.bytes_done), str(moving.bytes_total), str(moving.bytes_reused))
         yield (str(group.group), source, names.get(node, node), *sizes)
 
 
 def _render_transfers(group: consensus_pb2.RaftGroup, names: Mapping[str, str]) -> Iterator[str]:
-    for node, moving in transfers(group):
+    for node, moving in list_snapshot_transfers(group):
         done, total = moving.bytes_done, moving.bytes_total
         filled = min(BAR_CELLS, BAR_CELLS * done // total) if total else 0
         share = f"{100 * done / total:3.0f} %" if total else "starting"

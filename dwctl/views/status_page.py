@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
-from dwctl.tables import Column, Table, table, to_rich_text, when
+from dwctl.tables import Column, Table, format_utc, table, to_rich_text
 from dwd.base.redundancy import describe_single_copies
 from dwd.base.units import counted, format_bytes, format_duration, format_time_left, natural_sort_key
 
@@ -25,7 +25,7 @@ With more groups, the page shows a count for each state, and lists only groups w
 FINE = frozenset({"leader", "replicate", "unknown"})
 
 
-def head(found: admin_pb2.ClusterStatusReply) -> list[str]:
+def summary_lines(found: admin_pb2.ClusterStatusReply) -> list[str]:
     """Returns the summary lines below the headline, such as usage, redundancy, capacity and alerts."""
     regions = f"regions: {found.regions}" if found.regions else ""
     upgrade = f"upgrade: {found.upgrade} (dwctl upgrade status)" if found.upgrade else ""
@@ -142,7 +142,7 @@ def certificates_line(found: admin_pb2.ClusterStatusReply) -> str:
     return f"{text}; operator {soonest.name}: {format_time_left((soonest.ends_unix_ms - found.now_unix_ms) / 1000)}"
 
 
-def reasons(found: admin_pb2.ClusterStatusReply) -> list[str]:
+def list_health_problems(found: admin_pb2.ClusterStatusReply) -> list[str]:
     """Returns the first few reasons why the cluster is not healthy."""
     lines = list(found.reasons[:REASONS_SHOWN_MAX])
     more = len(found.reasons) - len(lines)
@@ -177,8 +177,8 @@ def render_status_page(found: admin_pb2.ClusterStatusReply, *, width: int, heigh
     from rich.text import Text
 
     colour = "bold red" if found.alerts.critical else HEALTH_COLOURS.get(found.health, "yellow")
-    lines = [Text(title(found), style=colour), *map(Text, head(found))]
-    lines += [Text(f"  - {reason}", style="yellow") for reason in reasons(found)]
+    lines = [Text(title(found), style=colour), *map(Text, summary_lines(found))]
+    lines += [Text(f"  - {reason}", style="yellow") for reason in list_health_problems(found)]
     sections: list[tuple[Table, list[RenderableType]]] = [
         (section, [Text(""), to_rich_text(section, width)]) for section in tables(found)
     ]
@@ -314,5 +314,5 @@ def _build_device_table(status: admin_pb2.ClusterStatusReply, names: Mapping[str
 
 
 def _format_reason(device: admin_pb2.DeviceInfo) -> str:
-    since = f"since {when(device.full_since_unix_ms)}: " if device.full_since_unix_ms else ""
+    since = f"since {format_utc(device.full_since_unix_ms)}: " if device.full_since_unix_ms else ""
     return f"{since}{device.reason}" if device.reason else "-"

@@ -30,4 +30,4 @@ SESSION_LIMITS: ExtensionPoint[Callable[[AdminContext], float]] = ExtensionPoint
 
 
 def session_seconds_max(context: AdminContext) -> float:
-    return min((limit(context) for limit in SESSION_LIMITS.all()), default=math.inf)
+    return min((limit(context) for limit in SESSION_LIMITS.load_all()), default=math.inf)

@@ -49,7 +49,7 @@ class Balancer:
         self._rng = rng
         self._turn = 0
 
-    def order(self, loads: Sequence[Load]) -> list[int]:
+    def rank_candidates(self, loads: Sequence[Load]) -> list[int]:
         """Returns the indexes of `loads`, best first. Ties are broken randomly."""
         count = len(loads)
         if count < 2:

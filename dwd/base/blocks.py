@@ -83,7 +83,7 @@ def is_remote_tier_profile(profile: str) -> bool:
     return profile.startswith(DEPOT_MARK)
 
 
-def placement_of(block: BlockId) -> int:
+def get_placement_bits(block: BlockId) -> int:
     """The 16 placement bits of a block id."""
     return int.from_bytes(block[PLACEMENT_FIRST : PLACEMENT_FIRST + 2])
 

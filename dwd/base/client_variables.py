@@ -23,6 +23,6 @@ def s3_variables(s3: Mapping[str, str]) -> dict[str, str]:
     }
 
 
-def shell_lines(variables: Mapping[str, str]) -> list[str]:
+def format_shell_exports(variables: Mapping[str, str]) -> list[str]:
     """Returns the lines that set the variables in a POSIX shell."""
     return [f"unset {' '.join(STALE)}", *(f"export {name}={shlex.quote(value)}" for name, value in variables.items())]

@@ -8,7 +8,7 @@ from __future__ import annotations
 from dwd.base import escaping
 from dwd.base.errors import VersionRefused
 from dwd.base.limits import ORPHAN_GRACE_SECONDS
-from dwd.base.releases import PREVIOUS_SERIES, SERIES, THIS_SERIES, require_not_later, series_at
+from dwd.base.releases import PREVIOUS_SERIES, SERIES, THIS_SERIES, require_not_later, series_for_active_version
 
 BACKOFF_DOUBLINGS_MAX = 7
 BYTES_PER_SECOND_MIN = 60_000
@@ -21,7 +21,7 @@ UNWANTED = "rich"
 def require_in_window(version: int, what: str, *, series: str = "") -> None:
     """Raises VersionRefused unless the active version belongs to this series or the previous one."""
     require_not_later(version, what, series=series)
-    if (finalized := series_at(version)) not in {PREVIOUS_SERIES, THIS_SERIES}:
+    if (finalized := series_for_active_version(version)) not in {PREVIOUS_SERIES, THIS_SERIES}:
         step = next(later.name for later in SERIES if later.follows == finalized.name)
         raise VersionRefused(
             "release.skipped",

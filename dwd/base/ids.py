@@ -89,7 +89,7 @@ def parse_event_name(text: str) -> int:
     return int(match[1])
 
 
-def stamp_of(unix_ms: int) -> Stamp:
+def stamp_from_unix_ms(unix_ms: int) -> Stamp:
     """Returns the smallest hybrid logical timestamp in the given millisecond."""
     return Stamp(unix_ms << STAMP_COUNTER_BITS)
 

@@ -160,7 +160,7 @@ class Federation:
         last = next((failover for failover in done if failover.source == self.own.number), None)
         return None if last is None or last.is_risk_known else last
 
-    def is_switching(self) -> bool:
+    def is_in_planned_failover(self) -> bool:
         """Returns whether this region temporarily rejects writes because a planned failover or failback is running."""
         return self.own.state is RegionState.DRAINING and any(
             failover.source == self.own.number

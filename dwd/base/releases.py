@@ -73,7 +73,7 @@ PREVIOUS_SERIES = next(series for series in SERIES if series.name == THIS_SERIES
 """The series before this binary's. A rolling upgrade to this binary starts from it or from THIS_SERIES."""
 
 
-def series_at(version: int) -> Series:
+def series_for_active_version(version: int) -> Series:
     """Returns the release series (major.minor) at which a cluster with this active version is finalized."""
     return next((series for series in reversed(SERIES) if series.version <= version), SERIES[0])
 

@@ -145,7 +145,7 @@ class Replication:
             and (self.is_full_replica(region) or (seeding and region.name in self.sources))
         )
 
-    def as_successor_of(self, before: Replication, federation: Federation, now_unix_ms: int) -> Replication:
+    def plan_seeding(self, before: Replication, federation: Federation, now_unix_ms: int) -> Replication:
         """Returns these settings, prepared to replace the settings `before`.
 
         The result records which regions need an initial copy of the bucket, and which regions can supply that copy.
@@ -159,11 +159,11 @@ class Replication:
         after, holders = replace(self, moved_unix_ms=now_unix_ms), list(filter(before.is_full_replica, members))
         if not added and all(map(self.is_full_replica, holders)):
             return after if self.sources else self
-        earlier = () if added and any(map(after.is_established, holders)) else before.sources
+        earlier = () if added and any(map(after.can_seed_others, holders)) else before.sources
         sources = tuple(sorted({*earlier, *(region.name for region in holders)}))
         return replace(after, added=tuple(sorted((dict(before.added) | added).items())), sources=sources)
 
-    def is_established(self, region: Region) -> bool:
+    def can_seed_others(self, region: Region) -> bool:
         """Returns whether the region has stored the bucket long enough to supply other regions' initial copies.
 
         The region must have been added more than RECENT_MS before the bucket's regions or rules last changed.
@@ -172,7 +172,7 @@ class Replication:
 
     def is_settled_replica(self, region: Region) -> bool:
         """Returns whether the region has been a full replica long enough that it should have all old versions."""
-        return self.is_full_replica(region) and (region.name not in dict(self.added) or self.is_established(region))
+        return self.is_full_replica(region) and (region.name not in dict(self.added) or self.can_seed_others(region))
 
     def peers(self, federation: Federation) -> tuple[Region, ...]:
         """Returns the other regions to which the local region replicates the bucket's writes."""

@@ -35,9 +35,9 @@ def exit_if_unsupported() -> None:
 
     Prints every reason first, in the format of `dwd.base.exits.report`.
     """
-    if faults := list(interpreter_faults()):
+    if faults := list(find_interpreter_faults()):
         code, hint = "install.interpreter", "install dwd on a standard build of CPython 3.11 or later"
-    elif faults := list(dependency_faults(sys.path)):
+    elif faults := list(find_dependency_faults(sys.path)):
         code, hint = (
             "install.dependency",
             f"reinstall dwd with `{sys.executable} -m pip`, which selects compatible versions",
@@ -48,7 +48,7 @@ def exit_if_unsupported() -> None:
     sys.exit(EXIT_USAGE)
 
 
-def interpreter_faults() -> Iterator[str]:
+def find_interpreter_faults() -> Iterator[str]:
     if sys.implementation.name != "cpython":
         yield f"dwd needs CPython, but this is {sys.implementation.name}"
     if sys.version_info < PYTHON_MIN:
@@ -60,7 +60,7 @@ def interpreter_faults() -> Iterator[str]:
             yield f"this Python was built without {name} (the module {module})"
 
 
-def dependency_faults(directories: Sequence[str]) -> Iterator[str]:
+def find_dependency_faults(directories: Sequence[str]) -> Iterator[str]:
     """Yields a message for each missing or incompatible dependency in `directories`.
 
     A source tree that was never installed has no metadata, so nothing is checked.

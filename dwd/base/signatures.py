@@ -6,7 +6,7 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
 
-def is_signed(public_key: bytes, signature: bytes, message: bytes) -> bool:
+def is_valid_signature(public_key: bytes, signature: bytes, message: bytes) -> bool:
     """Returns whether the signature is valid. Returns False unless `public_key` is 32 raw bytes."""
     try:
         Ed25519PublicKey.from_public_bytes(public_key).verify(signature, message)

@@ -102,7 +102,7 @@ def counted(number: int, what: str, plural: str = "", *, commas: bool = False) -
     return f"{number:{',' if commas else ''}} {words}"
 
 
-def first_few(names: Iterable[object], most: int = 6) -> str:
+def join_first_few(names: Iterable[object], most: int = 6) -> str:
     """Joins the first `most` names and counts the rest: "n1, n2, n3 and 4 more"."""
     labels = [str(name) for name in names]
     more = len(labels) - most

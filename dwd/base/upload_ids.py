@@ -15,7 +15,7 @@ MARK = "d3d0fede"
 _MARKED = re.compile(rf"[0-9a-f]{{22}}{MARK}([0-9a-f]{{2}})")
 
 
-def upload_id(random_digits: str, federation: Federation | None) -> str:
+def build_upload_id(random_digits: str, federation: Federation | None) -> str:
     """Builds a new upload's ID from 32 random hex digits. In a federation, it embeds this region's number."""
     return random_digits if federation is None else f"{random_digits[:22]}{MARK}{federation.own.number:02x}"
 
@@ -30,4 +30,4 @@ def find_upload_region(upload: str, federation: Federation | None) -> Region | N
 
 def can_continue_uploads(region: Region, federation: Federation) -> bool:
     """Returns whether uploads that began in the region can continue there."""
-    return region.takes_writes or Federation(own=region, charter=federation.charter).is_switching()
+    return region.takes_writes or Federation(own=region, charter=federation.charter).is_in_planned_failover()

@@ -81,7 +81,7 @@ class Lock:
     until_unix_ms: int = 0
     hold: bool = False
 
-    def protects(self, at_unix_ms: int, *, bypass: bool = False) -> bool:
+    def forbids_deletion(self, at_unix_ms: int, *, bypass: bool = False) -> bool:
         """Returns whether deletion is forbidden at that time. `bypass` means an authorized governance bypass."""
         if self.hold:
             return True

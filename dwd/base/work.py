@@ -1,7 +1,7 @@
 """Splits long computations into bounded steps, so that the event loop can run other tasks in between.
 
 A `Work` is a generator that yields after each step and returns its result. `dwd.runtime.turns` runs it on an event
-loop, and `finish` runs it synchronously.
+loop, and `run_to_completion` runs it synchronously.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ Work = Generator[None, None, Result]
 Item = TypeVar("Item")
 
 
-def finish(work: Generator[None, None, Result]) -> Result:
+def run_to_completion(work: Generator[None, None, Result]) -> Result:
     """Runs `work` to completion without pausing, and returns its result."""
     while True:
         try:

@@ -53,7 +53,7 @@ def rebuild(
     return [have[i] if i in have else by_index[i] for i in want]
 
 
-def pieces_of(profile: Profile, block_length: int, offset: int, length: int) -> list[Piece]:
+def map_range_to_fragments(profile: Profile, block_length: int, offset: int, length: int) -> list[Piece]:
     """Returns the data fragment ranges that hold bytes [offset, offset + length) of the block."""
     size, end = profile.fragment_length(block_length), min(block_length, offset + length)
     pieces = []

@@ -20,7 +20,7 @@ from dwd.base.checksum import crc32c
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Corrupt, DeadlineExceeded, DwError, NotFound, Unavailable
 from dwd.base.ids import DeviceId
-from dwd.blocks.codec import Piece, pieces_of, rebuild
+from dwd.blocks.codec import Piece, map_range_to_fragments, rebuild
 from dwd.blocks.devices.fragments import Fetched, Fragments, Purpose
 from dwd.blocks.devices.volumes.fragment import FragmentHead, FragmentKey
 from dwd.blocks.in_flight import InFlight
@@ -50,7 +50,7 @@ _DEGRADED = metrics.counter(
 )
 
 
-def locations(topology: Topology, block: StoredBlock) -> dict[int, DeviceId]:
+def locate_fragments(topology: Topology, block: StoredBlock) -> dict[int, DeviceId]:
     """Returns each fragment's device according to the row. Raises Unavailable if the layout is not known here."""
     layout = topology.layout_of(block.layout_epoch)
     if layout is None:
@@ -101,7 +101,7 @@ class BlockReader:
         if self.topology.layout_of(block.layout_epoch) is None:
             await self._wait_for_layout(block, deadline)
         profile = parse_scheme(block.profile)
-        pieces = pieces_of(profile, block.length, offset, length)
+        pieces = map_range_to_fragments(profile, block.length, offset, length)
         suspects: list[int] = [-1]
         for suspect in suspects:
             attempt = _BlockRead(self, block, owner, profile, pieces, suspect, InFlight(self.tasks, self.clock))
@@ -110,7 +110,7 @@ class BlockReader:
                 if suspect >= 0:
                     self.reports.add(block, owner, suspect, "wrong")
                 return views
-            suspects.extend(index for index in attempt.used if index not in suspects)
+            suspects.extend(index for index in attempt.fetched_indexes if index not in suspects)
         raise Corrupt(
             "blocks.block_checksum", f"checksum mismatch in block {block.block.hex()}", block=block.block.hex()
         )
@@ -135,7 +135,7 @@ class BlockReader:
         for index in indexes:
             view = devices.get(where[index])
             loads.append(self.latencies.get_load(where[index], float(max(1, view.weight)) if view is not None else 1.0))
-        rank = {indexes[choice]: position for position, choice in enumerate(self._balancer.order(loads))}
+        rank = {indexes[choice]: position for position, choice in enumerate(self._balancer.rank_candidates(loads))}
 
         def cost(index: int) -> tuple[bool, bool, bool, int]:
             device = where[index]
@@ -219,11 +219,11 @@ class _BlockRead:
     """
 
     @property
-    def used(self) -> Iterable[int]:
+    def fetched_indexes(self) -> Iterable[int]:
         return self._got
 
     async def run(self, deadline: float) -> list[memoryview]:
-        self._where = locations(self.reader.topology, self.block)
+        self._where = locate_fragments(self.reader.topology, self.block)
         self._where.pop(self.suspect, None)
         self._hull = (min(p.start for p in self.pieces), max(p.end for p in self.pieces))
         latencies = self.reader.latencies

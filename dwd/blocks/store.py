@@ -15,7 +15,7 @@ from dwd.base.checksum import crc32c
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Busy, DwError, InvalidArgument, NoSpace, Unavailable
 from dwd.base.frozen import frozen
-from dwd.base.ids import BLOCK_ID_BYTES, BlockId, DeviceId, hex_id, stamp_of
+from dwd.base.ids import BLOCK_ID_BYTES, BlockId, DeviceId, hex_id, stamp_from_unix_ms
 from dwd.base.limits import PACKED_BLOCK_BYTES_MAX, SMALL_BLOCK_BYTES
 from dwd.base.policy import Goal, Policy, Tier
 from dwd.base.units import MIB, counted
@@ -28,8 +28,8 @@ from dwd.blocks.leftovers import Leftovers
 from dwd.blocks.placement.core.choice import (
     TIER_DEFAULT,
     Choice,
-    choose,
     choose_fallback,
+    choose_profile,
     describe_shortfall,
     list_equivalent_profiles,
     list_weaker_profiles,
@@ -41,7 +41,7 @@ from dwd.blocks.placement.core.profiles import Kind, Profile, parse_scheme, sche
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.policies import device_domains, layout_domains
 from dwd.blocks.placement.topology import Topology
-from dwd.blocks.reader import BlockReader, locations
+from dwd.blocks.reader import BlockReader, locate_fragments
 from dwd.blocks.remote_tiers import AWAY, TierStore
 from dwd.blocks.reports import Reports
 from dwd.blocks.write_faults import NO_PLACEMENT, NoPlacement, WriteFault
@@ -233,7 +233,7 @@ class ErasureBlockStore:
 
     def resolve_policy(self, policy: Policy) -> Choice:
         """Resolves the policy to a profile for the current layout."""
-        return choose(policy, self.domains(), self._options.tier())
+        return choose_profile(policy, self.domains(), self._options.tier())
 
     def validate(self, policy: Policy) -> None:
         """Implements `BlockStore.validate`."""
@@ -333,14 +333,14 @@ class ErasureBlockStore:
                 _ = self._tasks.spawn(self._tiers.delete(remote), name="discard")
         for stored in blocks:
             try:
-                where = locations(self._topology, stored)
+                where = locate_fragments(self._topology, stored)
             except Unavailable:
                 continue  # its layout was retired meanwhile: the orphan sweep finds it
             for index, device in where.items():
                 self.leftovers.add(device, FragmentKey(stored.block, index))
 
     def new_block_id(self) -> BlockId:
-        stamp = stamp_of(self._clock.unix_ms())
+        stamp = stamp_from_unix_ms(self._clock.unix_ms())
         return BlockId(stamp.to_bytes(_STAMP_BYTES) + self._rng.token_bytes(BLOCK_ID_BYTES - _STAMP_BYTES))
 
     def create_repair_reader(self, purpose: Purpose) -> BlockReader:

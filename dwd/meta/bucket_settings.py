@@ -21,7 +21,7 @@ class FollowingSteps(Steps, Protocol):
         ...
 
 
-async def change(
+async def apply_settings_change(
     steps: FollowingSteps, command: SetBucketAtRest | SetBucketDocument, *, tell: bool = True, deadline: float
 ) -> None:
     """Applies a settings change. With `tell`, the shards then reject writes based on the old settings.

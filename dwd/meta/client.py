@@ -159,7 +159,7 @@ class MetaClient:
         """Proposes a command to the audit log's group."""
         return await self._proposer.propose(AUDIT_GROUP, command, deadline=deadline)
 
-    async def route(self, group: GroupId, payload: bytes, *, deadline: float) -> tuple[Outcome, bool]:
+    async def propose_encoded(self, group: GroupId, payload: bytes, *, deadline: float) -> tuple[Outcome, bool]:
         """Proposes commands that another process of this node has encoded under its own session."""
         return await self._router.propose(group, payload, deadline=deadline)
 
@@ -274,14 +274,14 @@ class MetaClient:
     async def set_bucket_at_rest(self, name: str, at_rest: AtRest, *, epoch: int = 0, deadline: float) -> None:
         """Sets how the bucket stores new objects, and waits for every shard. Raises NotFound or Conflict."""
         command = SetBucketAtRest(name=name, at_rest=at_rest, epoch=epoch)
-        await bucket_settings.change(self, command, deadline=deadline)
+        await bucket_settings.apply_settings_change(self, command, deadline=deadline)
 
     async def set_bucket_document(
         self, name: str, kind: str, document: bytes, *, fenced: bool, replaces: bytes | None = None, deadline: float
     ) -> None:
         """Stores a bucket configuration document. If `fenced`, waits for every shard. Raises NotFound or Busy."""
         command = SetBucketDocument(bucket=name, kind=kind, document=document, fenced=fenced, replaces=replaces)
-        await bucket_settings.change(self, command, tell=fenced, deadline=deadline)
+        await bucket_settings.apply_settings_change(self, command, tell=fenced, deadline=deadline)
         if kind == NOTIFICATION:
             await self._publish_notifications(name, deadline)
 

@@ -31,7 +31,9 @@ class IdleGroups:
         """
         self._known[group] = (index, until)
 
-    def seconds_left(self, groups: Iterable[GroupId], position: Callable[[GroupId], LogIndex], now: float) -> float:
+    def seconds_until_recheck(
+        self, groups: Iterable[GroupId], position: Callable[[GroupId], LogIndex], now: float
+    ) -> float:
         """Returns the seconds until the first of the groups must be checked again, or 0 if any is not idle now.
 
         `position` returns a group's applied index. A group that changes must be checked sooner.

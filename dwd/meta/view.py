@@ -190,7 +190,7 @@ class ControlView:
         """Returns a page of the cluster's event history, without caching."""
         return self._read(lambda reader: events.list_events(reader, query))
 
-    def buckets_with(self, kind: str) -> tuple[str, ...]:
+    def buckets_with_document(self, kind: str) -> tuple[str, ...]:
         """Returns the names of the buckets that have a document of this kind."""
         return self._holders.get(
             kind,
@@ -265,7 +265,7 @@ class ControlView:
     def remote(self, name: str) -> RemoteRow | None:
         version = self._versions[Part.REMOTES]
         if self._remotes is None or self._remotes[0] != version:
-            self._remotes = (version, {row.name: row for row in self._read(remotes.remotes).remotes})
+            self._remotes = (version, {row.name: row for row in self._read(remotes.list_remotes).remotes})
         return self._remotes[1].get(name)
 
     def has_records(self, kind: str) -> bool:
@@ -293,12 +293,12 @@ class ControlView:
             lambda: self._read(lambda reader: read.access_key(reader, access_key)),
         )
 
-    def iam(self, kind: Entity, name: str) -> Attributes:
+    def iam_attributes(self, kind: Entity, name: str) -> Attributes:
         """Returns an IAM entity's attributes, which are empty if the entity does not exist."""
         load = partial(iam.read_attributes, kind=kind, name=name)
         return self._iam.get(kind.reference(name), self._versions[Part.USERS], lambda: self._read(load))
 
-    def key_with_limits(self, access_key: str) -> tuple[AccessKeyAnswer, Attributes, Attributes]:
+    def read_key_with_attributes(self, access_key: str) -> tuple[AccessKeyAnswer, Attributes, Attributes]:
         """Reads a key, its attributes and its user's attributes in one transaction, without caching."""
         return self._read(partial(read.read_key_with_attributes, name=access_key))
 

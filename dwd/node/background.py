@@ -128,7 +128,7 @@ class Background:
         """Builds the components and registers the fragment service, without starting any worker."""
         async with AsyncExitStack() as stack:
             topology = ControlTopology(node_context.identity.node_id, metadata.client.view)
-            pass_on = storage.host.pass_bulk if isinstance(storage.host, ProcessHost) else None
+            pass_on = storage.host.pass_bulk_socket if isinstance(storage.host, ProcessHost) else None
             FragmentServer(storage.fragments, node_context.clock).add_to(network.server, network.bulk, pass_on)
             storage.host.scrub_days = partial(scrub_days, metadata.client.view, node_context.identity.node_id)
             remote = RemoteFragments(network.channels, node_context.clock, network.dialer)

@@ -33,11 +33,13 @@ async def export_traces(settings: Settings, view: ControlView) -> AsyncIterator[
         topology = view.topology_or_none()
         return sender.send_trace(trace, {row.node: row.name for row in topology.nodes} if topology else {})
 
-    sampling.install(sampling.Sampler(send, slow_seconds=telemetry.trace_slow_seconds, share=telemetry.trace_share))
+    sampling.install_sampler(
+        sampling.Sampler(send, slow_seconds=telemetry.trace_slow_seconds, share=telemetry.trace_share)
+    )
     try:
         yield sender
     finally:
-        sampling.install(None)
+        sampling.install_sampler(None)
         await asyncio.to_thread(sender.close)
 
 

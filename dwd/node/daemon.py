@@ -26,9 +26,9 @@ from dwd.node.context import NodeContext, load_context
 from dwd.node.data_dir.version_guard import guard_version
 from dwd.node.feature_host import start_workers
 from dwd.node.features import FEATURES
-from dwd.node.identity.recoveries import audit as audit_recovery
+from dwd.node.identity.recoveries import audit_identity_recovery as audit_recovery
 from dwd.node.metadata import Metadata
-from dwd.node.metadata_copy.fencing import supersede_if_fenced
+from dwd.node.metadata_copy.fencing import discard_copies_if_fenced
 from dwd.node.metadata_copy.search import require_not_behind, require_nothing_to_restore
 from dwd.node.metadata_disk import start_disk_monitor, start_disk_workers
 from dwd.node.network import Network
@@ -89,7 +89,7 @@ class Daemon:
         require_nothing_to_restore(self._settings, self._ports.disk.files)
         node_context = load_context(self._settings, self._ports, self._fail)
         stack.callback(node_context.claim.release)
-        stack.callback(supersede_if_fenced, node_context)
+        stack.callback(discard_copies_if_fenced, node_context)
         tasks = await stack.enter_async_context(Tasks("node", self._on_task_failed))
         lag = LoopLag(node_context.clock)
         _ = tasks.spawn(lag.run(), name="loop lag")

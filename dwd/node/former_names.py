@@ -14,12 +14,12 @@ from dwd.features.sql.tables.system_tables import all_tables, operator_tables
 CATALOGUE = registry.CATALOGUE
 PORTABLE = frozenset(name for name, setting in CATALOGUE.items() if setting.portable)
 METHODS = registry.METHODS
-require_method = registry.require_method
+require_method = registry.require_may_call
 SECTIONS = rule_sections()
 RULES = all_rules()
 PAGES = all_pages()
-CHECKS = tuple(all_checks(DOCTOR_CHECKS.all()))
-GUARDED = tuple(GUARDED_BUCKETS.all())
+CHECKS = tuple(all_checks(DOCTOR_CHECKS.load_all()))
+GUARDED = tuple(GUARDED_BUCKETS.load_all())
 TABLES = all_tables()
 NARROWING = {table.name: table.pushed_down for table in TABLES if table.pushed_down}
 OF_TABLES = {name: table.method for name, table in operator_tables().items()}

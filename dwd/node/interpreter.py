@@ -10,7 +10,7 @@ from dwd.net.keys.fips import OpenSsl, require_fips
 from dwd.runtime.allocator import choose_arenas, configure_malloc
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.descriptors import RESERVE, RESERVED, DescriptorLimit, raise_limit
-from dwd.runtime.isal_library import choose_crc32c
+from dwd.runtime.isal_library import install_fastest_crc32c
 from dwd.runtime.observability import logs
 from dwd.runtime.process_metrics import watch_process
 from dwd.runtime.resources import cores
@@ -36,7 +36,7 @@ class ProcessOptions:
     fips: bool
 
 
-def options_of(settings: Settings) -> ProcessOptions:
+def build_process_options(settings: Settings) -> ProcessOptions:
     telemetry = settings.telemetry
     json_logs = None if telemetry.log_format.value == "auto" else telemetry.log_format.value == "json"
     return ProcessOptions(
@@ -52,7 +52,7 @@ def prepare_process(options: ProcessOptions) -> DescriptorLimit:
     if options.fips:
         require_fips(OpenSsl())
     configure_malloc(choose_arenas(cores()))
-    choose_crc32c()
+    install_fastest_crc32c()
     limit = raise_limit()
     RESERVED.resize(RESERVE)
     logs.configure(level=logs.Level(options.log_level), node=options.node, as_json=options.json_logs)

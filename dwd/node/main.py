@@ -24,7 +24,7 @@ from dwd.node.config.settings import Settings
 from dwd.node.daemon import Daemon, SetUp
 from dwd.node.feature_host import preload_features
 from dwd.node.features import FEATURES
-from dwd.node.interpreter import GC_THRESHOLDS, options_of, prepare_process
+from dwd.node.interpreter import GC_THRESHOLDS, build_process_options, prepare_process
 from dwd.node.ports import Ports
 from dwd.runtime.allocator import trim_eagerly
 from dwd.runtime.descriptors import DescriptorLimit
@@ -55,7 +55,7 @@ def run_daemon(
     Returns 0 after an orderly stop, 1 when the node had to stop by itself. Raises DwError when it could not start.
     """
     pin_package()
-    _log_descriptors(settings, prepare_process(options_of(settings)))
+    _log_descriptors(settings, prepare_process(build_process_options(settings)))
     for name in former:
         _log.warning("a setting uses a deprecated name", setting=name.found, now=name.now, hint=name.fault.hint)
     STARTS.add(1)

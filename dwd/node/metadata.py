@@ -27,7 +27,7 @@ from dwd.meta.state_check import StateChecker
 from dwd.meta.store.databases import Databases
 from dwd.node.config.client_limits import choose_shard_processes
 from dwd.node.context import NodeContext
-from dwd.node.interpreter import options_of
+from dwd.node.interpreter import build_process_options
 from dwd.node.network import Network
 from dwd.node.shard_processes.lanes import SeparateLanes
 from dwd.node.shard_processes.pool import ShardProcesses
@@ -151,7 +151,7 @@ async def open_audit_log(
     founder = Bootstrapper(node=node, meta=meta, host=host, ring=node_context.keyring, clock=clock)
     replicas = Replicas(node=node, meta=meta, local=local, peers=peers, suspect=report_suspect, clock=clock)
     keys = Keys(meta=meta, ring=node_context.keyring, clock=clock)
-    audit = AuditContext.of(recorder, founder, keys, replicas, meta, clock)
+    audit = AuditContext.build(recorder, founder, keys, replicas, meta, clock)
     checker.on_wrong.append(audit.record_corruption)
     with ExitStack() as stack:
         stack.callback(meta.view.watch(recorder.wake))
@@ -177,10 +177,10 @@ async def _prepare_machines(
     async with AsyncExitStack() as stack:
         if count:
             pool = ShardProcesses(
-                count, options_of(settings), settings.gateway, node_context.clock, databases.meter, module
+                count, build_process_options(settings), settings.gateway, node_context.clock, databases.meter, module
             )
             await stack.enter_async_context(pool.run_processes())
-            databases.choose_process = pool.choose
+            databases.choose_process = pool.assign_process
         lanes = (SeparateLanes if count else ThreadLanes)(threads=MACHINE_THREADS, name="dwd-group")
         stack.push_async_callback(lanes.close)
         bulk = ThreadLanes(threads=SNAPSHOT_THREADS, name="dwd-snapshot")

@@ -138,7 +138,7 @@ class Network:
     async def require_compatible_peers(self, node_context: NodeContext) -> None:
         """Raises VersionRefused when a running node is more than one series older than this one."""
         peers = self.membership.get_committed_addresses().keys() - {self.whereabouts.node}
-        marker = read_marker(node_context.files, node_context.paths.owner)
+        marker = read_marker(node_context.files, node_context.paths.data_marker)
         await require_compatible_peers(self.channels, peers, marker.version)
 
     def learn_addresses(self, node_context: NodeContext, addresses: Mapping[NodeId, str]) -> None:

@@ -46,7 +46,7 @@ def make_block_store(
         options=StoreOptions(
             small_block_bytes=process.settings.blocks.small_block_bytes,
             read_balance=process.settings.blocks.read_balance,
-            tier=lambda: TIER.of(meta.view.topology()),
+            tier=lambda: TIER.effective_value(meta.view.topology()),
         ),
         depots=tiers,
     )

@@ -118,7 +118,7 @@ class NodeRegions:
         prober = RegionProber(meta=meta, links=links, lag=lag, anti_entropy=anti_entropy, clock=clock)
         wake, is_paused = partial(workers.wake, Sender.name), partial(_is_paused, workers, Sender.name)
         sender = Sender(context=objects, links=purged, throttle=throttle, tasks=tasks, wake=wake, is_paused=is_paused)
-        switch, self._reconciler, self._votes = serve_strong(
+        switch, self._reconciler, self._votes = serve_strong_buckets(
             objects, links=links, paxos=paxos, gate=gate, sender=sender, watermarks=watermarks, rng=rng
         )
         failover = FailoverContext(
@@ -236,7 +236,7 @@ class NodeRegions:
             lambda federation: bool(federation.charter.pacts), partial(self._workers.add, self._votes, pace=PACE_FULL)
         )
 
-    async def await_first_check(self) -> None:
+    async def wait_for_rollback_check(self) -> None:
         """Waits for the startup check, which asks other regions whether this region's disks were rolled back.
 
         Returns at once outside a federation. Raises Unavailable.
@@ -267,7 +267,7 @@ class NodeRegions:
     def _list_warnings(self) -> Iterator[str]:
         if why := self._watermarks.why_unconfirmed():
             yield why
-        yield from self._reconciler.unused.warnings()
+        yield from self._reconciler.unused.iter_warnings()
 
     def _run_once_when(self, condition: Callable[[Federation], bool], action: Callable[[], object]) -> None:
         def check() -> None:
@@ -313,7 +313,7 @@ class NodeRegions:
         view.watch(context.sender.invalidate, frozenset({Part.BUCKETS, Part.REGIONS, Part.TOPOLOGY}))
 
 
-def serve_strong(
+def serve_strong_buckets(
     objects: Context,
     *,
     links: Links,

@@ -33,7 +33,7 @@ class Rules:
 
     def is_minio_compatible(self, bucket: str) -> bool:
         """Returns whether the bucket follows MinIO's rules. Raises Unavailable if this node has no control state."""
-        return MINIO_COMPATIBLE.of(self._meta.view.topology(), bucket=bucket)
+        return MINIO_COMPATIBLE.effective_value(self._meta.view.topology(), bucket=bucket)
 
     async def load_rules(self, row: BucketRow) -> BucketRules:
         """Returns the bucket's access rules. Raises Unavailable meta.control_stale, or Corrupt."""

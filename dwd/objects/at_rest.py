@@ -34,7 +34,7 @@ from dwd.net.keys.data_keys import (
 )
 from dwd.net.keys.keyring import KEY_BYTES, Keyring
 from dwd.net.keys.vault import KMS_UNAVAILABLE, VaultKeys, is_in_vault
-from dwd.objects.core.packing import SEALED, PackedBlock, Packer, is_packed_type
+from dwd.objects.core.packing import SEALED, PackedBlock, Packer, is_already_compressed
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, EncryptionMode
 from dwd.objects.values import ObjectHeaders
 from dwd.runtime.files import Buffer
@@ -254,7 +254,7 @@ def choose_protection(
     chosen = bucket_encryption(row) if wanted is None else wanted
     wrapping = None
     if chosen.mode is EncryptionMode.CUSTOMER_KEY:
-        wrapping = customer_key(chosen.customer_key)
+        wrapping = make_customer_wrapping_key(chosen.customer_key)
     elif chosen.mode is EncryptionMode.NAMED_KEY:
         if not chosen.named_key:
             chosen = replace(chosen, named_key=row.at_rest.named_key)
@@ -275,11 +275,11 @@ def choose_protection(
 
 def choose_compression_level(row: BucketRow, headers: ObjectHeaders) -> int:
     """Returns the object's compression level, or 0 if its headers show that it is already compressed."""
-    packed = is_packed_type(headers.content_type, headers.system.get("content-encoding", ""))
+    packed = is_already_compressed(headers.content_type, headers.system.get("content-encoding", ""))
     return 0 if packed else row.at_rest.compression
 
 
-def customer_key(key: bytes) -> WrappingKey:
+def make_customer_wrapping_key(key: bytes) -> WrappingKey:
     """Returns the wrapping key for an SSE-C key. Raises InvalidArgument if its length is wrong."""
     if len(key) != KEY_BYTES:
         raise InvalidArgument("objects.customer_key_invalid", f"a customer-provided key must be {KEY_BYTES} bytes")
@@ -349,7 +349,7 @@ class Unsealer:
 
     def _get_wrapping_key(self, customer: bytes) -> WrappingKey:
         if self._envelope.scheme is Scheme.CUSTOMER:
-            return customer_key(customer)
+            return make_customer_wrapping_key(customer)
         return self._keys.named_key(self._envelope.name) if self._envelope.name else self._keys.bucket(self._row)
 
     def _unwrap(self, customer: bytes, box: bytes) -> bytes:

@@ -16,14 +16,14 @@ from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import ObjectAnswer
 from dwd.meta.core.shard.rows import ObjectRow, UploadRow
 from dwd.objects.access.actions import Action
-from dwd.objects.access.decide import BucketRules, Decision, ObjectRules, Reason, Request, decide
+from dwd.objects.access.decide import BucketRules, Decision, ObjectRules, Reason, Request, decide_access
 from dwd.objects.access.facts import NOTHING_SAID, Said, build_condition_context
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.policy import Policy
 from dwd.objects.access.prefixes import allows_all
 from dwd.objects.access.principals import Principal
 from dwd.objects.access.stored_format import OWNERSHIP, POLICY, decode_object
-from dwd.objects.context import Context, bucket_row, require_member, require_object
+from dwd.objects.context import Context, bucket_row, require_object, require_region_not_removed
 from dwd.objects.core.headers import decode_headers, initiator_of
 from dwd.objects.values import Caller, ObjectHeaders
 
@@ -66,7 +66,7 @@ class BucketAccess:
         if self.rules is not None:
             self._enforce(action, key, version=version, said=said)
 
-    def require_upload(self, action: Action, key: str, upload: UploadRow | None) -> None:
+    def authorize_upload(self, action: Action, key: str, upload: UploadRow | None) -> None:
         """Authorizes an action on a multipart upload. Raises PermissionDenied objects.access_denied.
 
         The user who started the upload may list its parts and abort it. If `upload` is None, callers who may start an
@@ -114,7 +114,7 @@ class BucketAccess:
             return self.row.owner
         return decode_object(headers.access, self.row.owner).owner
 
-    def initiator(self, headers: ObjectHeaders) -> str:
+    def initiator_to_record(self, headers: ObjectHeaders) -> str:
         """Returns the user to record as the initiator of a new multipart upload.
 
         Returns "" if no record is needed, because the caller owns the upload or has unrestricted access.
@@ -148,7 +148,7 @@ class BucketAccess:
         request = build_access_request(
             self.caller, action, self.row.name, key, owner=self.row.owner, said=said, found=object_rules, tags=tags
         )
-        return decide(request, self.rules)
+        return decide_access(request, self.rules)
 
     def _enforce(
         self,
@@ -213,7 +213,7 @@ async def load_bucket_access(
         require_expected_owner(caller, row, expectation)
     if caller.admin and not caller.user:
         return BucketAccess(row=row, caller=caller, rules=None)
-    require_member(context)
+    require_region_not_removed(context)
     if caller.rights is None and (caller.admin or row.owner == caller.user):
         documents = context.rules.documents(bucket)
         if not documents or (POLICY not in documents and OWNERSHIP not in documents):

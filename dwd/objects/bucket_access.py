@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from dwd.base.errors import InvalidArgument, NotFound
-from dwd.base.settings.frameworks import frameworks_of
+from dwd.base.settings.frameworks import enabled_frameworks
 from dwd.meta.core.control.iam.entities import VERSION, Entity
 from dwd.objects.access.acl import AclSpec, Canned, canned_acl, is_public
 from dwd.objects.access.actions import Action
@@ -75,7 +75,7 @@ async def _can_unblock(context: Context, caller: Caller, bucket: str, *, deadlin
     """
     if BLOCK in context.rules.documents(bucket) or not context.rules.is_minio_compatible(bucket):
         return False
-    if frameworks_of(context.meta.view.topology(), bucket):
+    if enabled_frameworks(context.meta.view.topology(), bucket):
         return False
     access = await load_bucket_access(context, caller, bucket, deadline=deadline)
     reason = access.decide(Action.PUT_BUCKET_PUBLIC_ACCESS_BLOCK, None).reason
@@ -174,7 +174,7 @@ async def _require_users(context: Context, parsed_policy: Policy, *, deadline: f
         for name in statement.principals.users - statement.principals.accounts
     }
     for name in sorted(named):
-        is_role = name.startswith(ROLE) and context.meta.view.iam(Entity.ROLE, name.removeprefix(ROLE))
+        is_role = name.startswith(ROLE) and context.meta.view.iam_attributes(Entity.ROLE, name.removeprefix(ROLE))
         if not is_role and not await is_user(context, name, deadline=deadline):
             raise policy_error(
                 PolicyRule.PRINCIPAL,

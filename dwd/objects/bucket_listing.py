@@ -10,10 +10,10 @@ from dwd.base.errors import Corrupt, InvalidArgument
 from dwd.meta.core.control.queries import ListBuckets
 from dwd.meta.core.control.rows import BucketRow
 from dwd.objects.access.actions import Action
-from dwd.objects.access.decide import BucketRules, Reason, decide, decide_on_cluster
+from dwd.objects.access.decide import BucketRules, Reason, decide_access, decide_cluster_access
 from dwd.objects.access.stored_format import ACL, POLICY
 from dwd.objects.authorisation import add_node_facts, build_access_request, require_allowed
-from dwd.objects.context import Context, bucket_info, require_member
+from dwd.objects.context import Context, bucket_info, require_region_not_removed
 from dwd.objects.values import BucketInfo, Caller
 
 PAGE = 1_000
@@ -34,16 +34,16 @@ async def list_visible_buckets(context: Context, caller: Caller, *, deadline: fl
     if not (caller.user or caller.admin):
         return ()
     if caller.user:
-        require_member(context)
+        require_region_not_removed(context)
     caller = add_node_facts(context, caller)
     request = build_access_request(caller, Action.LIST_ALL_MY_BUCKETS, "")
-    if (decision := decide_on_cluster(request)).reason is Reason.IDENTITY_DENIES:
+    if (decision := decide_cluster_access(request)).reason is Reason.IDENTITY_DENIES:
         require_allowed(request.action, decision)
     explicit_allow = caller.rights and caller.rights.attached.find_allow(
         request.action, request.principal, "", request.context
     )
     view, sees_all = context.meta.view, decision.allowed and (caller.admin or explicit_allow)
-    shared = set() if sees_all else {*view.buckets_with(POLICY), *view.buckets_with(ACL)}
+    shared = set() if sees_all else {*view.buckets_with_document(POLICY), *view.buckets_with_document(ACL)}
     visible = []
     async for row in _iter_bucket_rows(context, "" if sees_all or shared or caller.rights else caller.user, deadline):
         is_own = decision.allowed and row.owner == caller.user
@@ -87,7 +87,7 @@ async def _is_shown(context: Context, caller: Caller, row: BucketRow) -> bool:
     )
 
     def is_allowed(who: Caller, action: Action, by: BucketRules) -> bool:
-        return decide(
+        return decide_access(
             build_access_request(who, action, row.name, owner=row.owner, said={"s3:prefix": ("",)}), by
         ).allowed
 

@@ -24,7 +24,7 @@ from dwd.meta.core.receipt import Receipt
 from dwd.net.middleware.current import record_audit_change
 from dwd.objects.access.acl import AclSpec, Canned, canned_acl, is_public
 from dwd.objects.access.actions import Action
-from dwd.objects.access.decide import BucketRules, decide, decide_on_cluster
+from dwd.objects.access.decide import BucketRules, decide_access, decide_cluster_access
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.principals import ROLE
 from dwd.objects.access.public import ALL_BLOCKED, NOTHING_BLOCKED
@@ -68,18 +68,20 @@ async def create_bucket(
     if not caller.user:
         raise PermissionDenied("objects.access_denied", "anonymous requests cannot create buckets")
     caller = add_node_facts(context, caller)
-    require_allowed(Action.CREATE_BUCKET, decide_on_cluster(build_access_request(caller, Action.CREATE_BUCKET, bucket)))
+    require_allowed(
+        Action.CREATE_BUCKET, decide_cluster_access(build_access_request(caller, Action.CREATE_BUCKET, bucket))
+    )
     owner = _choose_owner(context, caller)
     _authorize_initial_settings(caller, bucket, owner, ownership=ownership, acl=acl, then=then)
     await context.gate.await_open(deadline=deadline)
     NEW_BUCKET_NAME.check(bucket)
     documents = await build_access_documents(context, owner, ownership, acl, deadline=deadline)
     if policy.profile not in {"", AUTO}:
-        context.blocks.validate(replace(policy, goal=GOAL.of(context.meta.view.topology())))
+        context.blocks.validate(replace(policy, goal=GOAL.effective_value(context.meta.view.topology())))
     topology = context.meta.view.topology()
-    policy = replace(policy, profile=policy.profile or DEFAULT_PROFILE.of(topology))
+    policy = replace(policy, profile=policy.profile or DEFAULT_PROFILE.effective_value(topology))
     at_rest = build_at_rest(
-        DEFAULT_COMPRESSION.of(topology) if compression is None else compression,
+        DEFAULT_COMPRESSION.effective_value(topology) if compression is None else compression,
         default_encryption(context) if encryption is None else encryption,
     )
     command = CreateBucket(
@@ -115,7 +117,7 @@ def _authorize_initial_settings(
     }
     for action in (*then, *(extra for extra, is_needed in extra_actions.items() if is_needed)):
         require_allowed(
-            action, decide(build_access_request(caller, action, bucket, owner=owner), BucketRules(owner=owner))
+            action, decide_access(build_access_request(caller, action, bucket, owner=owner), BucketRules(owner=owner))
         )
 
 
@@ -125,7 +127,7 @@ def _choose_owner(context: Context, caller: Caller) -> str:
     This is normally the caller. Roles, and users imported from MinIO, have only the rights of their policies, so their
     buckets belong to the shared STS_USER. An administrator can still name a MinIO user as the owner.
     """
-    attributes = context.meta.view.iam(Entity.USER, caller.user)
+    attributes = context.meta.view.iam_attributes(Entity.USER, caller.user)
     is_from_minio = MINIO_USER in attributes and NO_NEW_BUCKETS in attributes and not caller.admin
     return STS_USER if caller.user.startswith(ROLE) or is_from_minio else caller.user
 
@@ -156,7 +158,7 @@ async def _propose_bucket(context: Context, caller: Caller, command: CreateBucke
 
 def default_encryption(context: Context) -> Encryption:
     """Returns the cluster's default encryption for buckets."""
-    encrypted = DEFAULT_ENCRYPTION.of(context.meta.view.topology())
+    encrypted = DEFAULT_ENCRYPTION.effective_value(context.meta.view.topology())
     return Encryption(mode=EncryptionMode.CLUSTER) if encrypted else NOT_ENCRYPTED
 
 
@@ -254,7 +256,7 @@ async def build_access_documents(
 
     Raises InvalidArgument objects.acl_in_the_way or objects.acl_blocked, or the errors of `resolve_requested_acl`.
     """
-    classic = CLASSIC_BUCKETS.of(context.meta.view.topology())
+    classic = CLASSIC_BUCKETS.effective_value(context.meta.view.topology())
     documents: dict[str, bytes] = {}
     if classic:
         documents[BLOCK] = REMOVED

@@ -51,7 +51,7 @@ def drop_unsupported_checksums(
     return tuple(cleaned), replace(claim, checksum=checksum_if_supported(context, claim.checksum))
 
 
-def require_storable(context: Context, kind: ChecksumKind | None) -> None:
+def require_checksum_supported(context: Context, kind: ChecksumKind | None) -> None:
     """Raises Unavailable objects.upgrade_under_way if some node may not support the algorithm."""
     if kind is not None and not _is_supported(context, kind):
         raise upgrade_pending_error()

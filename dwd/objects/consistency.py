@@ -35,7 +35,7 @@ async def read_at_consistency_level(
 ) -> A:
     """Runs a query about an object version at the request's consistency level.
 
-    Raises the errors of `require_served` and `Majority`.
+    Raises the errors of `require_region_can_serve` and `Majority`.
     """
     meta, restores = context.meta, context.restores.running()
     if restores and (remote := await restores.find(at.row, key, version, deadline=deadline)):
@@ -75,7 +75,7 @@ async def begin_write(
     """Prepares a write at the request's consistency level.
 
     For a quorum write, returns the `Majority` of regions to pass to `end_write`. Otherwise returns None. Raises the
-    errors of `require_served` and `OtherRegions`, before anything is written.
+    errors of `require_region_can_serve` and `OtherRegions`, before anything is written.
 
     Set `blind` if the write does not depend on the key's current contents. For other writes, the version that a read
     would see is first copied into this region. Without that, a deletion could find nothing to delete, and the object
@@ -120,11 +120,11 @@ async def begin_listing(
 
     Returns an error for each key that is currently unavailable. Pass these errors to `require_listable`.
 
-    Raises as `require_served` and `StrongReads` do.
+    Raises as `require_region_can_serve` and `StrongReads` do.
     """
     if context.meta.view.federation() is not None:
         await context.regions.await_first_check(context.clock, deadline=deadline)
-    require_served(context, caller, row, listing=True)
+    require_region_can_serve(context, caller, row, listing=True)
     pact = context.meta.view.pact(row.name)
     if pact is not None and _get_strong_read_level(caller) is Consistency.STRONG:
         return await require_port(context.regions.strong_reads).settle_range(pact, prefix, after, deadline=deadline)
@@ -151,7 +151,7 @@ def skipped_prefix(prefix: str, delimiter: str, after: str) -> tuple[str, ...]:
     return () if index < 0 else (after[: index + len(delimiter)],)
 
 
-def require_served(context: Context, caller: Caller, row: BucketRow, *, listing: bool = False) -> None:
+def require_region_can_serve(context: Context, caller: Caller, row: BucketRow, *, listing: bool = False) -> None:
     """Checks that this region can serve the request.
 
     Raises Conflict geo.bucket_elsewhere, or InvalidArgument for a consistency level that is not offered.

@@ -21,7 +21,7 @@ from dwd.objects.core.content_validator import ContentValidator, build_validator
 from dwd.objects.core.headers import decode_headers
 from dwd.objects.upload_port import Body
 from dwd.objects.values import Checksum, ObjectHeaders
-from dwd.objects.write_screen import is_screened, read_part, screen_body
+from dwd.objects.write_screen import read_part, screen_body, screen_new_object
 from dwd.runtime.files import Buffer
 from dwd.runtime.turns import run_in_steps
 
@@ -70,7 +70,7 @@ async def validate_copy(
     context: Context, row: BucketRow, key: str, headers: ObjectHeaders, size: int, *, deadline: float
 ) -> bool:
     """Checks a copy's metadata, and returns whether its bytes must pass through `with_validation` too."""
-    needs_screening = is_screened(context, row.name, key, headers)
+    needs_screening = screen_new_object(context, row.name, key, headers)
     validator = await load_validator(context, row, deadline=deadline)
     if validator is None:
         return needs_screening

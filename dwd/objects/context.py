@@ -43,9 +43,9 @@ from dwd.objects.at_rest import ObjectKeys, bucket_encryption, object_encryption
 from dwd.objects.class_retention import extend_retention, retention_classes
 from dwd.objects.core.checksums import parse_checksum
 from dwd.objects.core.content_validator import ContentValidator
-from dwd.objects.core.headers import DEFAULT, decode_headers, decode_if_extended, origin_of
+from dwd.objects.core.headers import DEFAULT, decode_headers, decode_if_extended, decode_import_origin
 from dwd.objects.core.names import version_name
-from dwd.objects.core.object_lock import decode_rule, lock_of
+from dwd.objects.core.object_lock import choose_version_lock, decode_rule
 from dwd.objects.memory_budgets import MemoryBudgets
 from dwd.objects.put_batcher import PutBatcher
 from dwd.objects.quotas import Quotas
@@ -143,7 +143,7 @@ async def read_current_bucket(context: Context, bucket: str, *, deadline: float)
     return answer.bucket
 
 
-def require_member(context: Context) -> None:
+def require_region_not_removed(context: Context) -> None:
     """Raises Unavailable geo.region_removed if this region was removed from its federation.
 
     A removed region no longer learns of revoked credentials, so it cannot trust any client.
@@ -204,7 +204,9 @@ def _commit(
 ) -> Awaitable[Receipt]:
     if (pact := context.meta.view.pact(row.name)) and isinstance(command, Change):
         return require_port(context.regions.strong_writes).write(pact, row, command, once=once, deadline=deadline)
-    return context.meta.keyed(command, deadline=deadline, once=once, origin=origin_for(context.meta, row))
+    return context.meta.keyed(
+        command, deadline=deadline, once=once, origin=build_notification_origin(context.meta, row)
+    )
 
 
 def _retarget_blocks(context: Context, command: KeyedCommand, row: BucketRow, written_under: BucketRow) -> KeyedCommand:
@@ -240,7 +242,7 @@ def lock_for(context: Context, row: BucketRow, key: str, headers: ObjectHeaders)
     if rule is None and headers.lock is not None:
         raise InvalidArgument("objects.bucket_without_lock", "Bucket is missing Object Lock Configuration")
     now, classes = context.clock.unix_ms(), retention_classes(context.meta.view, row)
-    lock = lock_of(rule, headers.lock, now) if headers.origin is None else headers.lock or UNLOCKED
+    lock = choose_version_lock(rule, headers.lock, now) if headers.origin is None else headers.lock or UNLOCKED
     return (
         extend_retention(lock, classes.retention_end_ms(classes.classes_of(key, headers.tags), now))
         if classes.retentions
@@ -283,7 +285,7 @@ def object_info(
 
 def version_id(row: ObjectRow) -> str:
     """Returns the version ID that clients see. An imported version keeps its original ID."""
-    origin = origin_of(row.headers, row.modified) if row.version > LATEST else None
+    origin = decode_import_origin(row.headers, row.modified) if row.version > LATEST else None
     return version_name(row.version) if origin is None else origin.version
 
 
@@ -317,7 +319,7 @@ def require_object(answer: ObjectAnswer, bucket: str, key: str, version: str = "
     return row
 
 
-def origin_for(meta: MetaClient, row: BucketRow) -> RequestOrigin | None:
+def build_notification_origin(meta: MetaClient, row: BucketRow) -> RequestOrigin | None:
     """Returns the request details to include in event notifications.
 
     Returns None for internal work, and for buckets without notification rules. Adding rules raises the bucket's epoch.

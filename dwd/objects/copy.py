@@ -22,7 +22,7 @@ from dwd.objects.access.acl import AclSpec
 from dwd.objects.access.actions import Action
 from dwd.objects.at_rest import bucket_encryption
 from dwd.objects.authorisation import load_bucket_access
-from dwd.objects.checksum_support import require_storable, with_checksum
+from dwd.objects.checksum_support import require_checksum_supported, with_checksum
 from dwd.objects.consistency import begin_write, end_write
 from dwd.objects.content_checks import require_same_rules, validate_copy
 from dwd.objects.context import Context, lock_for, propose
@@ -48,7 +48,7 @@ from dwd.objects.values import (
     Precondition,
     inherit_headers,
 )
-from dwd.objects.write_screen import is_screened
+from dwd.objects.write_screen import screen_new_object
 from dwd.runtime.files import Buffer
 
 COPY_BYTES_MAX = 5 * 1024**3
@@ -109,14 +109,14 @@ async def copy(
         copied=True,
         deadline=deadline,
     )
-    check_source(source, reader.info)
+    check_source_preconditions(source, reader.info)
     if reader.info.size > COPY_BYTES_MAX:
         raise InvalidArgument("objects.too_large", "a single copy is limited to 5 GiB", hint="use a multipart copy")
     access = await load_bucket_access(context, caller, bucket, deadline=deadline)
     row, new_headers = access.row, headers(reader.info.headers)
     access.require(Action.PUT_OBJECT, key)
     must_inspect = await validate_copy(context, row, key, new_headers, reader.info.size, deadline=deadline)
-    require_storable(context, checksum)
+    require_checksum_supported(context, checksum)
     kind, reusable = _plan_checksum(reader.info.checksum, checksum)
     # A copy onto itself with the same headers is meant to re-encrypt the object.
     onto_itself = (source.bucket, source.key) == (bucket, key) and _has_same_headers(new_headers, reader.info.headers)
@@ -165,11 +165,11 @@ async def copy_part(
         copied=True,
         deadline=deadline,
     )
-    check_source(source, reader.info)
+    check_source_preconditions(source, reader.info)
     check_range_in_bounds(wanted, reader.info.size)
     if reader.range.end - reader.range.start > COPY_BYTES_MAX:
         raise InvalidArgument("objects.too_large", "a part can be at most 5 GiB")
-    if not customer_key and can_share(context, reader, bucket, key):
+    if not customer_key and can_share_blocks(context, reader, bucket, key):
         shared = await share_part(context, caller, reader, key, upload_id, number, deadline=deadline)
         if shared is not None:
             return shared
@@ -190,7 +190,7 @@ def check_range_in_bounds(wanted: RangeRequest | None, size: int) -> None:
         )
 
 
-def check_source(source: CopySource, info: ObjectInfo) -> None:
+def check_source_preconditions(source: CopySource, info: ObjectInfo) -> None:
     """Raises Conflict objects.precondition_failed if the source fails a condition. Dates use whole seconds."""
     condition, modified = source.precondition, info.modified_unix_ms // 1000
     since, until = source.modified_since_unix_ms, source.unmodified_since_unix_ms
@@ -202,13 +202,13 @@ def check_source(source: CopySource, info: ObjectInfo) -> None:
         raise Conflict("objects.precondition_failed", f"{info.bucket}/{info.key} does not meet the copy preconditions")
 
 
-def can_share(context: Context, source: Reader, bucket: str, key: str) -> bool:
+def can_share_blocks(context: Context, source: Reader, bucket: str, key: str) -> bool:
     """Returns whether a part of an upload to `key` can reuse the source range's blocks instead of copying them."""
     info, view = source.info, context.meta.view
     shared_bytes = sum(placed.content.plain_length for placed in source.extents)
     return (
         0 < shared_bytes <= KEPT_PER_BYTE_MAX * (source.range.end - source.range.start)
-        and not (source.sealing or info.headers.storage_class)
+        and not (source.encryption_metadata or info.headers.storage_class)
         and info.bucket == bucket
         and view.group_of(bucket, info.key) == view.group_of(bucket, key)
         and context.meta.version(CONTROL_GROUP) >= extents.VERSION
@@ -218,7 +218,7 @@ def can_share(context: Context, source: Reader, bucket: str, key: str) -> bool:
 async def share_part(
     context: Context, caller: Caller, source: Reader, key: str, upload_id: str, number: int, *, deadline: float
 ) -> PartInfo | None:
-    """Creates a part that shares the blocks of a range that passed `can_share`. Raises as `put_part` does.
+    """Creates a part that shares the blocks of a range that passed `can_share_blocks`. Raises as `put_part` does.
 
     Returns None if the bytes must be copied instead. That is so if the upload is encrypted, is scanned for sensitive
     data, or has a storage class or checksum. It is also so if the source has changed, or the shard does not support
@@ -228,7 +228,7 @@ async def share_part(
         context, caller, source.info.bucket, key, upload_id, number, deadline=deadline
     )
     headers = decode_headers(upload.headers)
-    if upload.sealing or upload.checksum or headers.storage_class or is_screened(context, row.name, key, headers):
+    if upload.sealing or upload.checksum or headers.storage_class or screen_new_object(context, row.name, key, headers):
         return None
     size = source.range.end - source.range.start
     await context.quotas.require_room_for_part(row, size, deadline=deadline)
@@ -324,7 +324,7 @@ async def _share(
                 headers=encoded,
                 precondition=condition,
                 sealing=sealing,
-                source_sealing=reader.sealing,
+                source_sealing=reader.encryption_metadata,
                 source_version=reader.version,
                 source_seen=reader.changed_index,
                 versioning=now.versioning,

@@ -87,7 +87,7 @@ class ControlCredentials:
     async def _load_key(self, access_key: str, session: Session | None = None) -> Credential | None:
         if self._view.access_key(access_key).key is None:  # the cache keeps guessers away from the database
             return None
-        answer, limits, user_attributes = self._view.key_with_limits(access_key)
+        answer, limits, user_attributes = self._view.read_key_with_attributes(access_key)
         key, user = answer.key, answer.user
         if key is None or user is None or Standing.DISABLED in {key.standing, user.standing}:
             return None
@@ -109,20 +109,22 @@ class ControlCredentials:
         )
 
     async def _load_session(self, access_key: str, token: str) -> Credential:
-        token_key = self._view.access_key(sessions.sealing_key_of(token)).key
+        token_key = self._view.access_key(sessions.read_sealing_key_id(token)).key
         if token_key is None or token_key.user != STS_USER:
             raise invalid_token_error()
-        session = sessions.unseal(token, access_key, self._decrypt_secret(token_key))
+        session = sessions.decrypt_session(token, access_key, self._decrypt_secret(token_key))
         if token_key.standing is Standing.DISABLED:
             raise _build_revoked_error()
         if session.key:
             origin = await self._load_key(session.key, session)
-            limits = self._view.iam(Entity.KEY, session.key)
-            if origin is None or sessions.digest_of(origin.secret, limits) != session.key_digest:
+            limits = self._view.iam_attributes(Entity.KEY, session.key)
+            if origin is None or sessions.compute_key_digest(origin.secret, limits) != session.key_digest:
                 raise _build_revoked_error()
             caller, who = origin.caller, origin.who
         else:
-            if session.provider not in Entity.PROVIDER.list_referenced(self._view.iam(Entity.ROLE, session.role)):
+            if session.provider not in Entity.PROVIDER.list_referenced(
+                self._view.iam_attributes(Entity.ROLE, session.role)
+            ):
                 raise _build_revoked_error()
             caller, who = await self._build_role_caller(access_key, session, {}), session.web_identity
         caller = replace(caller, session_keys=self._list_condition_keys(session))
@@ -134,7 +136,7 @@ class ControlCredentials:
         self, access_key: str, session: Session, user: Attributes, key_policy: str = ""
     ) -> Caller:
         """Returns the caller for a role's session. Raises PermissionDenied if the role's sessions were revoked."""
-        if self._view.iam(Entity.ROLE, session.role).get(GENERATION) != session.generation:
+        if self._view.iam_attributes(Entity.ROLE, session.role).get(GENERATION) != session.generation:
             raise _build_revoked_error()
         rights = await self._policies.build_role_rights(session.role, user=user, key=key_policy, session=session.policy)
         return Caller(user=ROLE + session.role, access_key=access_key, admin=False, rights=rights)
@@ -148,7 +150,7 @@ class ControlCredentials:
         if session.role:
             keys["aws:userid"] = (f"{session.role}:{session.name}",)
         if session.provider:
-            issuer = self._view.iam(Entity.PROVIDER, session.provider).get(ISSUER, "").partition("://")[2]
+            issuer = self._view.iam_attributes(Entity.PROVIDER, session.provider).get(ISSUER, "").partition("://")[2]
             keys["aws:federatedprovider"] = (session.provider, issuer, f"arn:aws:iam:::oidc-provider/{issuer}")
         return keys
 

@@ -15,7 +15,7 @@ from dwd.objects.core.names import NULL, version_name
 from dwd.objects.idempotency import await_original_receipt, build_dedup_token
 from dwd.objects.put import shard_precondition
 from dwd.objects.values import NO_CONDITION, Caller, Deletion, Precondition, Sighting
-from dwd.objects.version_ids import latest_version, resolve_requested_version
+from dwd.objects.version_ids import latest_version_selector, resolve_requested_version
 from dwd.objects.versions import delete_version
 
 TRIES = 5
@@ -67,7 +67,7 @@ async def _has_delete_marker(context: Context, row: BucketRow, key: str, *, dead
     """Returns whether the key's latest version is a delete marker."""
     if row.versioning is Versioning.OFF:
         return False
-    query = HeadObject(bucket=row.name, key=key, version=latest_version(row))
+    query = HeadObject(bucket=row.name, key=key, version=latest_version_selector(row))
     latest = (await context.meta.read(query, deadline=deadline)).object
     return latest is not None and latest.marker
 

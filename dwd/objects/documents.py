@@ -19,7 +19,7 @@ from dwd.meta.core.command_versions import TOO_EARLY
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, RULES, RULES_VERSION, SUSPENDED, VERSIONING
 from dwd.meta.core.control.documents import VERSION as DOCUMENTS_VERSION
 from dwd.meta.core.control.queries import GetBucketDocuments
-from dwd.net.middleware.current import is_serving, record_audit_change
+from dwd.net.middleware.current import has_current_request, record_audit_change
 from dwd.objects.access.actions import Action
 from dwd.objects.authorisation import authorize_bucket
 from dwd.objects.context import Context, upgrade_pending_error
@@ -125,7 +125,7 @@ async def store_document(
     federation, pact = context.meta.view.federation(), context.meta.view.pact(bucket)
     if federation and pact and (setting := find_incompatible_setting(federation.charter, pact, {kind: document})):
         raise strong_unsupported_error(bucket, setting)
-    previous, must_read_previous = replaces, replaces is None and is_serving()
+    previous, must_read_previous = replaces, replaces is None and has_current_request()
     while True:  # until the deadline; the record must name the document that this change has really replaced
         if must_read_previous:
             previous = await read_document(context, bucket, kind, deadline=deadline)

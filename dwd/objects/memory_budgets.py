@@ -56,7 +56,7 @@ class MemoryBudgets:
 
     def is_writing_busy(self) -> bool:
         """Returns whether the write budget is contended. A block that is read ahead would then only wait in memory."""
-        return self.writing.waiting > 0 or self.writing.used > self.writing.limit // 2
+        return self.writing.waiter_count > 0 or self.writing.used > self.writing.limit // 2
 
 
 class DownloadBudget:
@@ -81,7 +81,7 @@ class DownloadBudget:
         if not self.slow:
             self._block_lists.clear()
 
-    def share_blocks(self, blocks: tuple[PlacedBlock, ...]) -> tuple[PlacedBlock, ...]:
+    def deduplicate_block_list(self, blocks: tuple[PlacedBlock, ...]) -> tuple[PlacedBlock, ...]:
         """Deduplicates a block list: returns an equal list that another download holds, or else `blocks`.
 
         This saves memory, because concurrent clients mostly read the same few objects.
@@ -101,7 +101,7 @@ class DownloadBudget:
         share = max(self.budget.limit // max(1, self.downloads - len(self.slow)), self.budget.free // SPARE_SHARE)
         return 1 << max(NARROW_BYTES, min(share, BLOCK_BYTES)).bit_length() - 1
 
-    def tier_span_bytes(self, tier: str) -> int:
+    def tier_fetch_bytes(self, tier: str) -> int:
         return self._tier_bytes.get(tier, TIER_FIRST_BYTES)
 
     def record_tier_read(self, tier: str, size: int, seconds: float) -> None:

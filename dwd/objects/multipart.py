@@ -31,11 +31,11 @@ from dwd.objects.authorisation import load_bucket_access
 from dwd.objects.checksum_support import (
     checksum_if_supported,
     drop_unsupported_checksums,
-    require_storable,
+    require_checksum_supported,
     with_checksum,
 )
 from dwd.objects.completion import assemble_parts
-from dwd.objects.consistency import begin_write, end_write, require_served
+from dwd.objects.consistency import begin_write, end_write, require_region_can_serve
 from dwd.objects.content_checks import load_validator, require_same_rules, validate_upload
 from dwd.objects.context import Context, lock_for, propose
 from dwd.objects.core.checksums import (
@@ -69,7 +69,7 @@ from dwd.objects.values import (
     Precondition,
     UploadInfo,
 )
-from dwd.objects.write_screen import is_screened, screen_edges, screen_neighbours, screen_part_body
+from dwd.objects.write_screen import screen_adjacent_parts, screen_new_object, screen_part_body, screen_part_boundaries
 from dwd.runtime.turns import run_in_steps
 
 PARTS_PER_LOOK = 1_000
@@ -96,17 +96,17 @@ async def create_upload(
     access = await load_bucket_access(context, caller, bucket, deadline=deadline)
     row = access.row
     headers = await admit(context, access, key, headers, acl, encryption, said=NOT_CREATING, deadline=deadline)
-    require_served(context, caller, row)
+    require_region_can_serve(context, caller, row)
     validator = await load_validator(context, row, deadline=deadline)
     if validator is not None:
         validator.check_upload(key, headers, encryption)
-    is_screened(context, bucket, key, headers)
+    screen_new_object(context, bucket, key, headers)
     digits = f"{context.meta.random_id():016x}{context.meta.random_id():016x}"
-    upload = upload_ids.upload_id(digits, context.meta.view.federation())
+    upload = upload_ids.build_upload_id(digits, context.meta.view.federation())
     protection = choose_protection(context.keys, row, key, encryption, headers)
     sealing = protection.key_envelope()
-    encoded = encode_stored_headers(context, headers, initiator=access.initiator(headers))
-    require_storable(context, checksum_kind)
+    encoded = encode_stored_headers(context, headers, initiator=access.initiator_to_record(headers))
+    require_checksum_supported(context, checksum_kind)
     checksum = encode_checksum_spec(checksum_kind, composite=checksum_composite)
     receipt = await propose(
         context,
@@ -179,11 +179,11 @@ async def put_part(
         )
 
     receipt = await upload.commit_or_discard(propose(context, row, build_command, deadline=deadline))
-    if encryption is not None and encryption.customer_key and is_screened(context, bucket, key, headers):
+    if encryption is not None and encryption.customer_key and screen_new_object(context, bucket, key, headers):
         _, neighbors, _ = await _read_parts(
             context, bucket, key, upload_id, after=max(0, number - 2), limit=3, deadline=deadline
         )
-        await screen_neighbours(context, row, pending, neighbors, encryption.customer_key, deadline=deadline)
+        await screen_adjacent_parts(context, row, pending, neighbors, encryption.customer_key, deadline=deadline)
     return PartInfo(
         number=number,
         size=stored.size,
@@ -210,7 +210,7 @@ async def prepare_part_upload(
     _check_part_number(number)
     context.gate.require_open()
     row = await authorize_part(context, caller, bucket, key, upload_id, deadline=deadline)
-    require_served(context, caller, row)
+    require_region_can_serve(context, caller, row)
     upload, _, _ = await _read_parts(
         context, bucket, key, upload_id, after=commands.PARTS_MAX, limit=1, deadline=deadline
     )
@@ -284,7 +284,7 @@ async def _check_content(
     if (validator := await load_validator(context, row, deadline=deadline)) is not None:
         size = sum(part.size for part in parts)
         await validate_upload(context, validator, row, upload, size, parts[0].number, deadline=deadline)
-    await screen_edges(context, row, upload, parts, customer_key, deadline=deadline)
+    await screen_part_boundaries(context, row, upload, parts, customer_key, deadline=deadline)
 
 
 async def _replay_completion(
@@ -341,7 +341,7 @@ async def abort_upload(
     access = await load_bucket_access(context, caller, bucket, deadline=deadline)
     if access.rules is not None:
         row = (await context.meta.read(GetUpload(bucket=bucket, key=key, upload=upload_id), deadline=deadline)).upload
-        access.require_upload(Action.ABORT_MULTIPART_UPLOAD, key, row)
+        access.authorize_upload(Action.ABORT_MULTIPART_UPLOAD, key, row)
     await context.meta.keyed(commands.AbortUpload(bucket=bucket, key=key, upload=upload_id), deadline=deadline)
 
 
@@ -364,9 +364,9 @@ async def list_parts(
             context, bucket, key, upload_id, after=after, limit=min(limit, PARTS_PER_LOOK), deadline=deadline
         )
     except NotFound:
-        access.require_upload(Action.LIST_MULTIPART_UPLOAD_PARTS, key, None)
+        access.authorize_upload(Action.LIST_MULTIPART_UPLOAD_PARTS, key, None)
         raise
-    access.require_upload(Action.LIST_MULTIPART_UPLOAD_PARTS, key, upload)
+    access.authorize_upload(Action.LIST_MULTIPART_UPLOAD_PARTS, key, upload)
     if customer_key:
         check_customer_key(context.keys, access.row, key, upload.sealing, customer_key)
     owner = access.owner_of(decode_headers(upload.headers))

@@ -13,7 +13,7 @@ from dwd.meta.core.shard.queries import HeadObject
 from dwd.net.middleware.current import record_audit_change
 from dwd.objects.access.acl import AclSpec
 from dwd.objects.access.actions import Action
-from dwd.objects.access.decide import Decision, ObjectRules, decide_on_cluster
+from dwd.objects.access.decide import Decision, ObjectRules, decide_cluster_access
 from dwd.objects.access.facts import NOTHING_SAID, Said, list_absent_keys
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.stored_format import decode_object
@@ -25,7 +25,7 @@ from dwd.objects.core.headers import decode_headers
 from dwd.objects.grantees import resolve_requested_acl
 from dwd.objects.new_objects import encode_access, is_owner_full_control
 from dwd.objects.values import Caller, ObjectHeaders
-from dwd.objects.version_ids import latest_version, resolve_requested_version
+from dwd.objects.version_ids import latest_version_selector, resolve_requested_version
 from dwd.objects.versions import update_headers
 
 
@@ -83,17 +83,17 @@ async def explain(
 ) -> Decision:
     """Returns the access decision that the request would get, given the object's current state."""
     caller = add_node_facts(context, caller)
-    if action.on_cluster:
-        decision = decide_on_cluster(build_access_request(caller, action, bucket, said=said))
+    if action.targets_cluster:
+        decision = decide_cluster_access(build_access_request(caller, action, bucket, said=said))
         policies = [caller.rights.attached, *caller.rights.limits] if caller.rights else []
     else:
         row, headers = await bucket_row(context, bucket, deadline=deadline), None
         access = BucketAccess(row=row, caller=caller, rules=await context.rules.load_rules(row))
-        if action.on_objects:
-            query = HeadObject(bucket=bucket, key=key, version=latest_version(row))
+        if action.targets_object:
+            query = HeadObject(bucket=bucket, key=key, version=latest_version_selector(row))
             stored = (await context.meta.read(query, deadline=deadline)).object
             headers = None if stored is None or stored.marker else decode_headers(stored.headers)
-        decision = access.decide(action, key if action.on_objects else None, headers, said=said)
+        decision = access.decide(action, key if action.targets_object else None, headers, said=said)
         policies = access.list_policies()
     keys = (name for policy in policies for rule in policy.statements if action in rule.actions for name in rule.keys)
     return replace(decision, absent_keys=tuple(list_absent_keys(keys)))

@@ -189,7 +189,7 @@ class Reader:
         return self._row.changed
 
     @property
-    def sealing(self) -> bytes:
+    def encryption_metadata(self) -> bytes:
         """The object's encryption metadata at the time it was opened."""
         return self._row.sealing
 
@@ -250,7 +250,7 @@ class Reader:
         """Yields spans, prefetching the next if memory allows. A read of only one span needs no separate task."""
         held = self._context.budgets.held
         if held.slow and len(self._answer.blocks) > 1:
-            self._answer = replace(self._answer, blocks=held.share_blocks(self._answer.blocks))
+            self._answer = replace(self._answer, blocks=held.deduplicate_block_list(self._answer.blocks))
         end, pin = self._range.end, Pin(self._context.pins, self._row.bucket, self._answer.blocks)
         with pin, SpanQueue(held, self._range, self._answer.blocks) as queue:
             spans, pin.rest = queue.spans, self._open_remaining_blocks() if self._answer.more else None
@@ -342,7 +342,7 @@ class Reader:
         table, span = None, packed.table_span()
         if span is not None and (start, end) != (0, stored.plain_length):
             table = packed.read_table(_join_pieces(await self._read(placed, *span, deadline)))
-        first, last = packed.span(start, end, table)
+        first, last = packed.stored_range(start, end, table)
         data = _join_pieces(await self._read(placed, first, last, deadline))
         if last - first <= UNPACK_INLINE_BYTES_MAX:
             return [packed.unpack(data, start, end, table)]

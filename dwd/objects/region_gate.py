@@ -43,7 +43,7 @@ class RegionGate:
         """
         if (federation := self.view.federation()) is not None:
             self.require_lease()
-            if not federation.own.takes_writes and not federation.is_switching():
+            if not federation.own.takes_writes and not federation.is_in_planned_failover():
                 raise region_closed_error(federation.why_closed())
 
     def require_lease(self) -> None:

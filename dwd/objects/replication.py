@@ -67,9 +67,9 @@ async def set_destinations(
         if name != federation.own.name
     )
     names = validate_data_regions(federation, (federation.own.name, *(rule.region for rule in rules)))
-    after = replace(before, regions=names, rules=rules).as_successor_of(before, federation, context.clock.unix_ms())
+    after = replace(before, regions=names, rules=rules).plan_seeding(before, federation, context.clock.unix_ms())
     await refuse_stale_copies(context, federation, bucket, before, after, deadline=deadline)
-    await refuse_old_disks(context, federation, before, after)
+    await require_catch_up_sources(context, federation, before, after)
     await store_document(context, bucket, REPLICATION, encode_replication(after), deadline=deadline)
 
 
@@ -108,7 +108,9 @@ async def refuse_stale_copies(
             )
 
 
-async def refuse_old_disks(context: Context, federation: Federation, before: Replication, after: Replication) -> None:
+async def require_catch_up_sources(
+    context: Context, federation: Federation, before: Replication, after: Replication
+) -> None:
     """Checks that a change of replication settings drops no data that another region needs to catch up.
 
     A region on outdated disks can catch up only from regions that hold the bucket. An unreachable region does not block

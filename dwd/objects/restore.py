@@ -14,7 +14,7 @@ from dwd.meta.core.shard.queries import HeadObject
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.objects.access.actions import Action
 from dwd.objects.authorisation import load_bucket_access
-from dwd.objects.consistency import require_served, sync_strong_key
+from dwd.objects.consistency import require_region_can_serve, sync_strong_key
 from dwd.objects.context import Context, propose
 from dwd.objects.core.headers import decode_headers, encode_headers
 from dwd.objects.core.lifecycle_actions import LATEST_MS, REAL_DAYS
@@ -28,7 +28,7 @@ async def restore(
 ) -> bool:
     """Starts or extends a restore. Returns whether a new copy is being made; see `Objects.restore`."""
     access = await load_bucket_access(context, caller, bucket, deadline=deadline)
-    require_served(context, caller, access.row)
+    require_region_can_serve(context, caller, access.row)
     await sync_strong_key(context, access.row, key, deadline=deadline)
     until = min(REAL_DAYS.due_ms(context.clock.unix_ms(), days), LATEST_MS)
     for _ in range(DESCRIBE_TRIES):

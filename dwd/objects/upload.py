@@ -257,7 +257,7 @@ class Upload:
         if self._packer is not None:
             packed = await self._offload(len(block), self._packer.pack, block, position)
         if packed.packing:
-            count_packed(len(block), len(packed.data))
+            record_packing_metrics(len(block), len(packed.data))
         plain, batcher = len(block) if packed.packing else 0, self._batcher
         if batcher is None or not self._may_share(batcher):
             return await self._write_alone(packed, plain)
@@ -394,7 +394,7 @@ def may_have_happened(error: DwError) -> bool:
     return isinstance(error, OutcomeUnknown) or DRAFTED_FIELD in error.fields
 
 
-def count_packed(plain: int, stored: int) -> None:
+def record_packing_metrics(plain: int, stored: int) -> None:
     """Adds a block's size before and after compression or encryption to the metrics."""
     _PLAIN.add(plain)
     _STORED.add(stored)

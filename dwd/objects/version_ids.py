@@ -23,7 +23,7 @@ NO_VERSION = LATEST + 1
 _FOREIGN_ID = re.compile(r"[A-Za-z0-9._+/=-]{31,}")
 
 
-def latest_version(row: BucketRow) -> int:
+def latest_version_selector(row: BucketRow) -> int:
     """Returns the internal id that selects the latest version in this bucket."""
     return CURRENT if row.versioning is Versioning.OFF else LATEST
 
@@ -31,7 +31,7 @@ def latest_version(row: BucketRow) -> int:
 async def resolve_requested_version(context: Context, row: BucketRow, key: str, name: str, *, deadline: float) -> int:
     """Resolves a request's optional version ID. Raises InvalidArgument objects.invalid_version."""
     if not name:
-        return latest_version(row)
+        return latest_version_selector(row)
     if row.versioning is Versioning.OFF:
         return parse_version(name)
     return await resolve_version(context.meta, row.name, key, name, deadline=deadline)

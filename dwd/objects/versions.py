@@ -14,7 +14,7 @@ from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.commands import REPLACES_VERSION, DeleteVersion, DescribeObject, LockVersion
 from dwd.meta.core.shard.queries import HeadObject, ListVersions
 from dwd.meta.core.shard.rows import ObjectRow
-from dwd.net.middleware.current import is_serving, record_audit_change
+from dwd.net.middleware.current import has_current_request, record_audit_change
 from dwd.objects.access.actions import Action
 from dwd.objects.access.facts import NOTHING_SAID, Said, legal_hold_keys, retention_keys
 from dwd.objects.authorisation import authorize_bucket, load_bucket_access
@@ -110,7 +110,7 @@ async def delete_version(
             await context.gate.await_open(deadline=deadline)
             await end_write(majority, name)
             return Deletion(existed=False, version=version)
-        if row and row.lock.protects(context.clock.unix_ms(), bypass=bypass):
+        if row and row.lock.forbids_deletion(context.clock.unix_ms(), bypass=bypass):
             hint = "retry after its retention expires and any legal hold is removed"
             raise PermissionDenied("objects.locked", "the version is locked and has not been restored yet", hint=hint)
     if (has_retention := retention_classes(context.meta.view, access.row).has_retention_or_hold) and row is None:
@@ -244,13 +244,13 @@ async def lock_version(
 async def _lock(context: Context, row: BucketRow, command: LockVersion, deadline: float) -> int:
     """Commits the lock and returns the version's internal id. Audits the lock that was actually replaced."""
     query, before = HeadObject(bucket=row.name, key=command.key, version=command.version), Lock()
-    compares = is_serving() and context.meta.version(CONTROL_GROUP) >= REPLACES_VERSION
+    compares = has_current_request() and context.meta.version(CONTROL_GROUP) >= REPLACES_VERSION
 
     def build_command(current: BucketRow) -> LockVersion:
         return replace(command, bucket_epoch=current.epoch, replaces=before if compares else None)
 
     while True:  # until the deadline
-        if is_serving() and (old := (await context.meta.read(query, deadline=deadline)).object):
+        if has_current_request() and (old := (await context.meta.read(query, deadline=deadline)).object):
             before = old.lock
         try:
             receipt = await propose(context, row, build_command, deadline=deadline)

@@ -26,7 +26,7 @@ from dwd.runtime.concurrency import for_each_concurrent
 PARTS_AT_ONCE = 16
 
 
-def is_screened(context: Context, bucket: str, key: str, headers: ObjectHeaders) -> bool:
+def screen_new_object(context: Context, bucket: str, key: str, headers: ObjectHeaders) -> bool:
     """Checks a new object's key and headers, and returns whether its data must be scanned for sensitive content.
 
     Raises PermissionDenied if the object may not be written.
@@ -35,7 +35,7 @@ def is_screened(context: Context, bucket: str, key: str, headers: ObjectHeaders)
 
 
 def screen_body(context: Context, bucket: str, key: str, headers: ObjectHeaders, body: Body) -> Body:
-    """Wraps an object's body so that it is scanned while being stored. Raises as `is_screened` does."""
+    """Wraps an object's body so that it is scanned while being stored. Raises as `screen_new_object` does."""
     return body if context.screen is None else context.screen.screened(bucket, key, headers, body)
 
 
@@ -47,7 +47,7 @@ def screen_part_body(context: Context, upload: UploadRow, body: Body) -> Body:
     return context.screen.screened(upload.bucket, upload.key, headers, body, part=_is_readable_without_key(upload))
 
 
-async def screen_edges(
+async def screen_part_boundaries(
     context: Context,
     bucket: BucketRow,
     upload: UploadRow,
@@ -60,7 +60,7 @@ async def screen_edges(
 
     Raises PermissionDenied; NotFound objects.no_such_upload; InvalidArgument objects.customer_key_needed.
     """
-    if not is_screened(context, bucket.name, upload.key, decode_headers(upload.headers)):
+    if not screen_new_object(context, bucket.name, upload.key, decode_headers(upload.headers)):
         return
     if customer_key or _is_readable_without_key(upload):
         await _check_edges(
@@ -73,7 +73,7 @@ async def screen_edges(
         raise InvalidArgument("objects.customer_key_needed", message, hint="include the key in this request")
 
 
-async def screen_neighbours(
+async def screen_adjacent_parts(
     context: Context,
     bucket: BucketRow,
     upload: UploadRow,
@@ -85,7 +85,7 @@ async def screen_neighbours(
     """Scans the boundaries between consecutive SSE-C parts for sensitive data, while the client's key is available.
 
     Call it after a part is committed. If two adjacent parts are uploaded concurrently, at least one call then sees
-    both. Raises the errors of `screen_edges`.
+    both. Raises the errors of `screen_part_boundaries`.
     """
     read = partial(read_part, context, bucket, upload, customer_key=customer_key, deadline=deadline)
 

@@ -39,13 +39,13 @@ class Lease:
         self._lent = False
         self.size = size
 
-    def lend(self) -> None:
+    def lend_to_others(self) -> None:
         """Lets others use the reserved bytes while this holder is stalled."""
         if self._budget is not None and not self._lent:
             self._lent = self._budget.lend(self.size, self._line)
 
     def lend_after(self, seconds: float) -> None:
-        """Schedules `lend`, unless `cancel_lending` or `release` is called first."""
+        """Schedules `lend_to_others`, unless `cancel_lending` or `release` is called first."""
         if self._budget is not None:
             self._budget.lender.watch(self, seconds)
 
@@ -87,7 +87,7 @@ class _Lender:
         self._timer, self._fires_at = None, math.inf
         for lease in [lease for lease, due in self.due.items() if due <= now]:
             del self.due[lease]
-            lease.lend()
+            lease.lend_to_others()
         if self.due:
             self._schedule(min(self.due.values()))
 
@@ -158,7 +158,7 @@ class ByteBudget:
         return self._peak
 
     @property
-    def waiting(self) -> int:
+    def waiter_count(self) -> int:
         """The number of waiters."""
         return self._waiting
 

@@ -45,7 +45,7 @@ def reload_wal(files: Files, database: Path) -> None:
         reload_from_disk(files, wal)
 
 
-def raise_checkpoint_errors(connection: apsw.Connection, pages: int = CHECKPOINT_PAGES) -> None:
+def install_checkpoint_hook(connection: apsw.Connection, pages: int = CHECKPOINT_PAGES) -> None:
     """Installs a WAL checkpoint hook that fails the commit if the checkpoint's sync fails.
 
     The hook replaces SQLite's automatic checkpoints, which ignore such a failure.

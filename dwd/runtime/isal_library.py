@@ -46,7 +46,7 @@ def load_crc32c() -> checksum.Routine | None:
     return lambda crc, address, size: update(address, size, crc ^ 0xFFFFFFFF) ^ 0xFFFFFFFF
 
 
-def choose_crc32c() -> None:
+def install_fastest_crc32c() -> None:
     """Switches to ISA-L's CRC32C if it is available, correct on a sample and faster than the default."""
     if (isal := load_crc32c()) is None:
         return

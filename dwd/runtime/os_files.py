@@ -98,7 +98,7 @@ class OsFile:
         with _translate_errors("allocating", self._path):
             present = os.fstat(self._descriptor).st_size
             if length > present:
-                portable.reserve(self._descriptor, present, length - present)
+                portable.preallocate(self._descriptor, present, length - present)
 
     def truncate(self, length: int) -> None:
         with _translate_errors("truncating", self._path):
@@ -123,7 +123,7 @@ class OsFile:
             RESERVED.refill()
 
 
-def read_once(file: File, offset: int, length: int) -> Buffer:
+def read_uncached(file: File, offset: int, length: int) -> Buffer:
     """Like `File.read_at`, for bytes that nobody needs again soon. Large reads of an `OsFile` skip the page cache."""
     return file.read_direct(offset, length) if isinstance(file, OsFile) else file.read_at(offset, length)
 
@@ -197,14 +197,14 @@ def write_durably(files: Files, path: Path, content: Buffer) -> None:
     try:
         file.truncate(0)
         file.write_at(0, [content])
-        sync_draft(file)
+        sync_temporary_file(file)
     finally:
         file.close()
     files.rename(temporary, path)
     files.sync_directory(path.parent)
 
 
-def sync_draft(file: File) -> None:
+def sync_temporary_file(file: File) -> None:
     """Syncs a file that the caller discards if this fails. Unlike `File.sync`, it reports a full disk as NoSpace."""
     try:
         file.sync()

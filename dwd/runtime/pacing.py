@@ -81,7 +81,7 @@ class Pacer:
             raise InvariantViolation("pace is out of range", pace=pace)
         self._pace = pace
 
-    def pause_after(self, work_seconds: float) -> float:
+    def compute_pause(self, work_seconds: float) -> float:
         """Records work that took `work_seconds`, and returns the seconds to pause."""
         worked = max(work_seconds, 0.0)
         before = self._average if self._average is not None else worked

@@ -39,17 +39,17 @@ def pin_package() -> None:
     sys.meta_path.insert(0, _Finder())
 
 
-def read_data(path: Path | str) -> bytes:
+def read_package_file(path: Path | str) -> bytes:
     """Returns a file of the package, as it was when the package was pinned. Raises OSError."""
     # nosemgrep: unbounded-read - this process compressed it
     return zlib.decompress(entry[1]) if (entry := _pinned.get(str(path))) else Path(path).read_bytes()
 
 
 def read_folder(folder: Path) -> dict[str, bytes]:
-    """Returns all data files below a folder as `read_data` does, keyed by sorted relative path."""
+    """Returns all data files below a folder as `read_package_file` does, keyed by sorted relative path."""
     prefix = f"{folder}/"
     paths = [path for path in list(_pinned) if path.startswith(prefix)] or _iter_files(str(folder))
-    return {path.removeprefix(prefix): read_data(path) for path in sorted(paths)}
+    return {path.removeprefix(prefix): read_package_file(path) for path in sorted(paths)}
 
 
 def _iter_files(folder: str) -> Iterator[str]:
@@ -67,7 +67,7 @@ class _Finder:
 
 class _Loader(FormerNameLoader):
     def get_data(self, path: str) -> bytes:
-        return read_data(path)
+        return read_package_file(path)
 
     def path_stats(self, path: str) -> Mapping[str, float]:
         """Returns the source file's modification time and size, for Python's bytecode cache.

@@ -115,7 +115,7 @@ def write_direct(descriptor: int, buffers: Sequence[Buffer], offset: int) -> int
     return written
 
 
-def reserve(descriptor: int, offset: int, length: int) -> None:
+def preallocate(descriptor: int, offset: int, length: int) -> None:
     """Preallocates `length` zeroed bytes at the end of a file. `offset` is the file's current size."""
     try:
         _fallocate(descriptor, offset, length)
@@ -157,7 +157,7 @@ def copy(source: int, target: int, size: int) -> None:
                 piece = piece[os.write(target, piece) :]
 
 
-def publish(draft: Path, target: Path) -> None:
+def link_or_rename(draft: Path, target: Path) -> None:
     """Atomically gives the file `draft` the name `target`. Raises FileExistsError if `target` exists.
 
     It uses a hard link where possible, so the old name may remain.

@@ -26,7 +26,7 @@ _SET_PARENT_DEATH_SIGNAL = 1
 _SOCKET = "socket:["
 
 
-def lock_holder(path: Path) -> int | None:
+def find_lock_holder(path: Path) -> int | None:
     """Returns the ID of the process that holds a flock on the file, or None if no holder is visible."""
     try:
         inode = path.stat().st_ino

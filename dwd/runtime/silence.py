@@ -20,7 +20,7 @@ class ProgressWatch:
         self.now, self.moved_at = now, -math.inf
 
     @property
-    def silent_seconds(self) -> float:
+    def seconds_since_progress(self) -> float:
         return self.now() - self.moved_at
 
 

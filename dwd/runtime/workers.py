@@ -192,7 +192,7 @@ class WorkerRunner:
                         run, WorkerState.BACKING_OFF, self._backoff_seconds(run.failures_in_row)
                     )
                 case Progress.BUSY:
-                    await self._sleep_until_woken(run, WorkerState.RESTING, run.pacer.pause_after(seconds))
+                    await self._sleep_until_woken(run, WorkerState.RESTING, run.pacer.compute_pause(seconds))
                 case Progress.THROTTLED:
                     await self._sleep_until_woken(
                         run, WorkerState.THROTTLED, THROTTLED_SECONDS * self._rng.uniform(0.5, 1.5)

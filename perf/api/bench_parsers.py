@@ -16,7 +16,7 @@ from collections.abc import Callable, Generator, Iterator
 from contextlib import suppress
 from typing import Any
 
-from dwd.api.s3.core.batch_delete import Outcome, read_batch, render_delete_result
+from dwd.api.s3.core.batch_delete import Outcome, parse_delete_batch, render_delete_result
 from dwd.api.s3.core.chunked import CHUNK_BYTES_MEAN, CHUNKS_AHEAD, ChunkedDecoder
 from dwd.api.s3.core.conditions import parse_etags
 from dwd.api.s3.core.head import parse_head
@@ -31,13 +31,13 @@ from dwd.base.units import MIB
 from dwd.base.validation.json_read import read_json
 from dwd.base.validation.json_schema.schema import read_schema
 from dwd.base.validation.paths import is_plain_path, stays_below_root
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 from dwd.meta import codec
 from dwd.meta.core.shard.queries import ListAnswer
 from dwd.meta.core.shard.rows import ObjectRow, PartRow
 from dwd.objects.access.actions import Action
 from dwd.objects.access.context import VALUE_CHARS_MAX
-from dwd.objects.access.decide import BucketRules, Request, decide
+from dwd.objects.access.decide import BucketRules, Request, decide_access
 from dwd.objects.access.document import read_policy
 from dwd.objects.access.facts import RequestFacts, build_condition_context
 from dwd.objects.access.principals import ANONYMOUS
@@ -61,18 +61,18 @@ def documents() -> Iterator[Case]:
     deleted = "".join(f"<Object><Key>{'&amp;' * 780}{number:04}</Key></Object>" for number in range(1_000))
     said = f"<ETag>{DIGEST}</ETag><ChecksumSHA256>{'b' * 44}</ChecksumSHA256>"
     parts = "".join(f"<Part><PartNumber>{number}</PartNumber>{said}</Part>" for number in range(1, 10_001))
-    yield "4 MiB of <a/>", lambda: read_batch(b"<Delete>" + b"<a/>" * 1_000_000 + b"</Delete>")
+    yield "4 MiB of <a/>", lambda: parse_delete_batch(b"<Delete>" + b"<a/>" * 1_000_000 + b"</Delete>")
     names = b"".join(b"<a%d/>" % number for number in range(99_990))
-    yield "100,000 elements of as many names", lambda: read_batch(b"<Delete>" + names + b"</Delete>")
+    yield "100,000 elements of as many names", lambda: parse_delete_batch(b"<Delete>" + names + b"</Delete>")
     yield (
         "tags of 16 KiB of attributes",
-        lambda: read_batch(
+        lambda: parse_delete_batch(
             b"<Delete>"
             + (b"<a " + b" ".join(b"a%d=''" % number for number in range(1_700)) + b"/>") * 250
             + b"</Delete>"
         ),
     )
-    yield "batch delete of 1,000 keys", lambda: read_batch(f"<Delete>{deleted}</Delete>".encode())
+    yield "batch delete of 1,000 keys", lambda: parse_delete_batch(f"<Delete>{deleted}</Delete>".encode())
     yield "its answer, all markup", lambda: render_delete_result([Outcome(key="&" * 1_024)] * 1_000, quiet=False)
     yield (
         "completion of 10,000 parts",
@@ -214,9 +214,9 @@ def policy(**changed: object) -> bytes:
 
 def decision(document: bytes) -> Callable[[], Any]:
     """Of a request whose header is as long as a policy may look at."""
-    rules = BucketRules(owner="ann", policy=finish(read_policy(document, "data")))
+    rules = BucketRules(owner="ann", policy=run_to_completion(read_policy(document, "data")))
     facts = RequestFacts(headers={"referer": "a" * VALUE_CHARS_MAX})
-    return lambda: decide(
+    return lambda: decide_access(
         Request(
             action=Action.GET_OBJECT,
             principal=ANONYMOUS,
@@ -249,7 +249,7 @@ def content() -> Iterator[Case]:
         "a large pattern and long texts": ({"items": {"not": {"pattern": "((a{0,30}){0,30})y"}}}, ["a" * 1_000] * 90),
     }
     for name, (schema, document) in schemas.items():
-        made = finish(read_schema(schema))
+        made = run_to_completion(read_schema(schema))
         yield name, lambda made=made, document=document: made.check(document)
     patterns = {"properties": {f"p{number}": {"pattern": f"[a-z]{{0,{number}}}x"} for number in range(900)}}
     yield "a schema of 900 patterns", lambda: read_schema(patterns)

@@ -57,7 +57,7 @@ def _restart(folder: DevFolder, name: str, command: Sequence[str]) -> None:
     processes.stop(folder, [name])
     processes.start(folder, name, command)
     cluster.wait_ready(folder, [cluster.select_node(folder, plan, name)], lambda _: None, shards=plan.shards)
-    cluster.write_cluster(folder, plan)
+    cluster.write_cluster_file(folder, plan)
 
 
 def _dwctl(folder: DevFolder, *arguments: str) -> None:

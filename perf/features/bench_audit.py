@@ -83,7 +83,7 @@ async def exported(reader: AuditReader, last: int) -> AsyncIterator[bytes]:
         first = root.first
         while records := await reader.read(first, root.last - first + 1):
             first += len(records)
-            yield "".join(map(lines.record_line, records)).encode()
+            yield "".join(map(lines.format_record_line, records)).encode()
         yield lines.root_line(root).encode()
 
 

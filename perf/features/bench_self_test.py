@@ -22,7 +22,7 @@ import apsw
 from dwd.api.admin.context import OPERATOR
 from dwd.base.errors import Unavailable
 from dwd.base.formats.compliance import Framework, Scope
-from dwd.features.compliance.enforcement.check_store import SEARCHES, folder_of
+from dwd.features.compliance.enforcement.check_store import SEARCHES, scope_record_prefix
 from dwd.features.compliance.enforcement.checks.plaintext import PlaintextSearch
 from dwd.features.compliance.enforcement.core.plaintext import Search
 from dwd.meta.core.control.commands import CreateUser
@@ -65,7 +65,7 @@ async def measure(directory: Path, objects: int) -> float:
         search, taken = PlaintextSearch(node.context), []
         searches = Records(SEARCHES, Search, meta=node.meta, clock=CLOCK)
         for _ in range(ROUNDS):
-            await searches.remove(folder_of(SCOPE))
+            await searches.remove(scope_record_prefix(SCOPE))
             began = time.perf_counter()
             with suppress(Unavailable):
                 await search.prove(SCOPE)

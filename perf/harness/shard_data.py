@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from dwd.base.errors import DwError
-from dwd.base.ids import BlockId, LogIndex, Stamp, stamp_of
+from dwd.base.ids import BlockId, LogIndex, Stamp, stamp_from_unix_ms
 from dwd.meta.codec import encode_envelope
 from dwd.meta.core.apply import Command, Envelope, RegisterSession
 from dwd.meta.core.shard.commands import PutObject
@@ -44,14 +44,14 @@ def fill(machine: SqliteMachine, model: PutObject, numbers: range, *, unix_ms: i
 def _put(model: PutObject, number: int, unix_ms: int) -> PutObject:
     noise = hashlib.md5(number.to_bytes(8), usedforsecurity=False).digest()
     place = (number // BATCH * PLACES_A_BATCH + noise[0] % PLACES_A_BATCH) % 2**16
-    block = BlockId(stamp_of(unix_ms).to_bytes(8) + place.to_bytes(2) + noise[1:3] + number.to_bytes(4))
+    block = BlockId(stamp_from_unix_ms(unix_ms).to_bytes(8) + place.to_bytes(2) + noise[1:3] + number.to_bytes(4))
     stored = tuple(replace(one, block=block, crc32c=int.from_bytes(noise[3:7])) for one in model.blocks)
     return replace(model, key=key_of(number), etag=noise.hex(), blocks=stored)
 
 
 def _apply(machine: SqliteMachine, commands: list[Command], session: int, unix_ms: int) -> None:
     at, version = machine.position(), machine.version()
-    stamp = max(at.stamp, stamp_of(unix_ms))
+    stamp = max(at.stamp, stamp_from_unix_ms(unix_ms))
     entries = []
     for step, command in enumerate(commands, 1):
         sequence = at.index + step - session

@@ -67,7 +67,7 @@ def shard_directory(folder: Path, node: str) -> Path:
 
 def shard_of(folder: Path, node: str = "n1") -> tuple[SqliteMachine, GroupReader]:
     """Open the shard of the node, which must be stopped."""
-    identity = json.loads((DevFolder(root=folder).identity(node) / "identity.json").read_text())
+    identity = json.loads((DevFolder(root=folder).identity_dir(node) / "identity.json").read_text())
     directory = shard_directory(folder, node)
     machine = SqliteMachine(directory, cluster=ClusterId(identity["cluster_id"]), group=SHARD, files=OsFiles())
     return machine, GroupReader(SHARD, lambda: machine.live, vfs="")

@@ -20,7 +20,7 @@ from pathlib import Path
 
 import apsw
 
-from dwd.base.ids import Stamp, stamp_of
+from dwd.base.ids import Stamp, stamp_from_unix_ms
 from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.shard.commands import AgedVersions, PutObject
 from dwd.meta.core.shard.queries import ListObjects
@@ -107,7 +107,7 @@ def scan_seconds(group: Group, keys: int) -> float:
         query = AgedVersions(
             bucket=BUCKET,
             prefix="",
-            before=stamp_of(EPOCH_MS - 1),
+            before=stamp_from_unix_ms(EPOCH_MS - 1),
             kept=False,
             after_key=key,
             after_stamp=Stamp(0),

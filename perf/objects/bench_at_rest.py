@@ -98,7 +98,7 @@ def measured(name: str, data: bytes, level: int, *, sealed: bool) -> tuple[str, 
         where = block.table_span()
         table = None if where is None else block.read_table(stored[slice(*where)])
         middle = len(data) // 2
-        first, last = block.span(middle, middle + 4_096, table)
+        first, last = block.stored_range(middle, middle + 4_096, table)
         piece = stored[first:last]
         part = cost(lambda: block.unpack(piece, middle, middle + 4_096, table), MIB)
     what = f"zstd:{level}" * bool(level) + " + " * bool(level and sealed) + "AES-256-GCM" * sealed

@@ -15,9 +15,9 @@ import time
 import timeit
 from collections.abc import Iterator
 
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 from dwd.objects.access.actions import Action
-from dwd.objects.access.decide import BucketRules, Request, decide
+from dwd.objects.access.decide import BucketRules, Request, decide_access
 from dwd.objects.access.document import read_policy
 from dwd.objects.access.facts import RequestFacts, build_condition_context
 from dwd.objects.access.principals import Principal
@@ -52,7 +52,7 @@ def statement(*, user: str = "", folder: str = "", condition: object = None) -> 
 
 def microseconds(statements: list[dict[str, object]]) -> float:
     document = json.dumps({"Version": "2012-10-17", "Statement": statements}).encode()
-    rules = BucketRules(owner="ann", policy=finish(read_policy(document, "data")))
+    rules = BucketRules(owner="ann", policy=run_to_completion(read_policy(document, "data")))
 
     def ask() -> None:
         request = Request(
@@ -62,7 +62,7 @@ def microseconds(statements: list[dict[str, object]]) -> float:
             bucket="data",
             key="team99/report",
         )
-        decide(request, rules)
+        decide_access(request, rules)
 
     return min(timeit.repeat(ask, number=TIMES, repeat=RUNS, timer=time.process_time)) / TIMES * 1e6
 

@@ -100,4 +100,4 @@ def _ignore_steps_in_durations(real_monotonic: Callable[[], float]) -> None:
 
     Host.last_contact = last_contact_in_real_time
     LoopLag.__init__ = lambda lag, _clock: initialize_lag(lag, SimpleNamespace(monotonic=real_monotonic))
-    Pacer.pause_after = lambda _pacer, _seconds: 0.0
+    Pacer.compute_pause = lambda _pacer, _seconds: 0.0

@@ -18,10 +18,10 @@ from pathlib import Path
 import pytest
 
 from dwd.base.errors import InvalidArgument
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 from dwd.objects.access.acl import Canned, canned_acl
 from dwd.objects.access.actions import match_actions
-from dwd.objects.access.decide import BucketRules, ObjectRules, Request, decide
+from dwd.objects.access.decide import BucketRules, ObjectRules, Request, decide_access
 from dwd.objects.access.document import read_policy
 from dwd.objects.access.facts import RequestFacts, build_condition_context, existing_tag_keys
 from dwd.objects.access.ownership import Ownership
@@ -94,7 +94,7 @@ class Scenario:
         return said
 
     def do_policy(self, document: str) -> str:
-        policy = finish(read_policy(document.encode(), self.bucket))
+        policy = run_to_completion(read_policy(document.encode(), self.bucket))
         public = is_public_policy(policy)
         self.rules = replace(self.rules, policy=policy, policy_is_public=public)
         return "public" if public else "not public"
@@ -117,7 +117,7 @@ class Scenario:
         context = build_condition_context(facts_of(more), principal, self.rules.owner, said)
         (wanted,) = match_actions(f"s3:{action}")
         request = Request(action=wanted, principal=principal, context=context, bucket=self.bucket, key=key, found=found)
-        return str(decide(request, self.rules))
+        return str(decide_access(request, self.rules))
 
 
 def principal_of(who: str) -> Principal:

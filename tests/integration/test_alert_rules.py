@@ -24,7 +24,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from dwctl.dev import processes
 from dwctl.dev.layout import DevFolder
-from dwd.runtime.processes import lock_holder
+from dwd.runtime.processes import find_lock_holder
 from tests.integration.alert_watch import AlertWatch
 from tests.integration.clients import client_at
 from tests.integration.faulty import Faulty
@@ -433,7 +433,7 @@ def test_starved_and_killed_device_processes_raise_an_alert(alerts: AlertWatch) 
     lock = Path(alerts.do("device", "list").json["devices"][0]["path"]) / "lock"
 
     def kill() -> None:
-        if (process := lock_holder(lock)) and process != alerts.cluster.pid("n1"):
+        if (process := find_lock_holder(lock)) and process != alerts.cluster.pid("n1"):
             with suppress(ProcessLookupError):
                 os.kill(process, signal.SIGKILL)
 
@@ -446,7 +446,7 @@ def test_starved_and_killed_device_processes_raise_an_alert(alerts: AlertWatch) 
 
     has_fired = Event()
     with ThreadPoolExecutor(1) as pool:
-        starving = pool.submit(starve, lock_holder(lock))
+        starving = pool.submit(starve, find_lock_holder(lock))
         try:
             alerts.fires("ChildProcessSlow", node="n1")
         finally:

@@ -18,7 +18,7 @@ from typing import Any
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 
-from dwd.base.ids import stamp_of
+from dwd.base.ids import stamp_from_unix_ms
 from dwd.features.backup.restore.core.spec import format_stamp_time
 from tests.integration.clients import SIZES, Anywhere, catch_up, client_at, content
 from tests.integration.harness import Cluster, clock, until
@@ -179,7 +179,7 @@ def test_any_moment_comes_back_whoever_was_killed(sharded: Cluster, tmp_path: Pa
     for number, at in enumerate((end, *random.sample(ledger.acknowledged, 7))):
         bucket, beside = BUCKETS[number % 2], f"beside-{number}"
         where = ("--bucket", bucket, "--to-bucket", beside)
-        cluster.dwctl("restore", "all", "--at", format_stamp_time(stamp_of(at)), *where, "--yes").good()
+        cluster.dwctl("restore", "all", "--at", format_stamp_time(stamp_from_unix_ms(at)), *where, "--yes").good()
         ledger.judge(bucket, at, held(cluster, beside))
 
     job = ask(cluster, "restore", "slow", "--bucket", "ballast", "--to-bucket", "again", "--yes", "--no-wait")["job"]
@@ -198,7 +198,17 @@ def test_any_moment_comes_back_whoever_was_killed(sharded: Cluster, tmp_path: Pa
 
     origin = ("--from-backup", str(tmp_path / "all"), "--identity", str(tmp_path / "key"))
     try:
-        up = ("dev", "up", "--nodes", "1", "--dir", str(new.root), *origin, "--at", format_stamp_time(stamp_of(end)))
+        up = (
+            "dev",
+            "up",
+            "--nodes",
+            "1",
+            "--dir",
+            str(new.root),
+            *origin,
+            "--at",
+            format_stamp_time(stamp_from_unix_ms(end)),
+        )
         new.document = {"s3": cluster.document["s3"] | {"endpoints": new.dwctl(*up).good().json["s3"]["endpoints"]}}
         for bucket in BUCKETS:
             ledger.judge(bucket, end, held(new, bucket))

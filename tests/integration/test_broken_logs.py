@@ -61,7 +61,7 @@ def test_the_node_ends_with_a_reason_when_a_sync_of_its_log_fails(tmp_path: Path
     (node,) = plan.nodes
     folder.node(node.name).mkdir()
     write_config(folder, plan, node)
-    dev.initialise(folder, plan, node, lambda _: None)
+    dev.initialize_first_node(folder, plan, node, lambda _: None)
     trigger, config = tmp_path / "trigger", str(folder.config(node.name).resolve())
     command = [sys.executable, "-c", textwrap.dedent(FAILING_DAEMON), config, str(trigger)]
     with folder.log(node.name).open("wb") as log:

@@ -17,7 +17,7 @@ import pytest
 import dwd
 from dwctl.dev.layout import DevFolder
 from dwd.base.units import MIB
-from dwd.runtime.processes import is_zombie, lock_holder, resident_bytes
+from dwd.runtime.processes import find_lock_holder, is_zombie, resident_bytes
 from tests.integration.clients import Anywhere, client_at, content
 from tests.integration.harness import Cluster, until
 from tests.integration.install import Node
@@ -40,7 +40,7 @@ class Store:
         return self.cluster.dwctl("device", "list").good().json["devices"]
 
     def processes(self) -> list[int]:
-        return [lock_holder(Path(one["path"]) / "lock") or 0 for one in self.devices()]
+        return [find_lock_holder(Path(one["path"]) / "lock") or 0 for one in self.devices()]
 
     def put(self, *keys: str) -> None:
         for key in keys:
@@ -157,10 +157,10 @@ def test_process_of_another_release_leaves_its_device_alone(tmp_path: Path) -> N
         s3.put_object(Bucket="bkt", Key="k", Body=content("k", SIZE))
         version, lock = tmp_path / "tree/dwd/base/version.py", node.data / "devices/d0/lock"
         version.write_text(version.read_text() + "# another build\n")
-        os.kill(lock_holder(lock), signal.SIGKILL)
+        os.kill(find_lock_holder(lock), signal.SIGKILL)
         until("the daemon has refused it", lambda: "a different version" in daemon.text())
         assert "a different version" in node.dwctl("device", "list").good().json["devices"][0]["reason"]
-        assert not lock_holder(lock)
+        assert not find_lock_holder(lock)
         assert daemon.end() == 0
     with node.daemon() as daemon:
         node.wait_ready(daemon)
@@ -212,7 +212,7 @@ def test_replaced_disk_is_rebuilt_by_its_own_process(tmp_path: Path, nodes: int,
         disk.mkdir()
         store.cluster.act("start", "n1")
         until("all is rebuilt", lambda: store.metric("dwd_blocks_repairs_total", 'outcome="whole"') >= 6, seconds=120)
-        rebuilder = lock_holder(disk / "lock")
+        rebuilder = find_lock_holder(disk / "lock")
         assert "cygrpc" in Path(f"/proc/{rebuilder}/maps").read_text()  # only a rebuild loads it
         logs = "".join(log.read_text() for log in tmp_path.glob("*/*.log"))
         assert "rebuilding in the daemon" not in logs

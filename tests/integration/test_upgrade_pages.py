@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from dwd.base.releases import series_at
+from dwd.base.releases import series_for_active_version
 from perf.upgrade.lab import Lab, dwd
 from perf.upgrade.wheels import FIRST, SECOND, TAGGED, THIS, wheel
 from tests.integration.reader import Step, steps
@@ -71,7 +71,7 @@ def test_section_about_the_first_release_works_and_can_be_rolled_back(tmp_path: 
     """The daemons are past releases. The supervisors, `dwd slot` and dwctl are of this tree."""
     with serving(tmp_path, FIRST, SECOND) as (lab, traffic):
         type_steps(lab, parts_of_page()[1])
-        assert {series_at(version).name for version in versions(lab)} == {"1.1"}
+        assert {series_for_active_version(version).name for version in versions(lab)} == {"1.1"}
         assert lab.ask("upgrade", "status")["way_back"].startswith("open: a rollback undoes")
         type_steps(lab, steps("roll-back-an-upgrade"))
         assert set(lab.releases().values()) == {FIRST}

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from dwctl.dev import processes
-from dwctl.dev.cluster import is_ready, write_cluster
+from dwctl.dev.cluster import is_ready, write_cluster_file
 from dwctl.dev.layout import DevFolder, Plan, load_plan
 from dwd.base.clock import Rng
 from dwd.raft.log.bounds import parse_segment_name
@@ -94,7 +94,7 @@ class PowerCluster:
             options = [word for lie in lies for word in ("--ignore-syncs", lie)]
             command = faulty_daemon("--record-unsynced", str(self._undo / name), *options)
             _ = processes.start(self.folder, name, command)
-        _ = write_cluster(self.folder, self.plan)
+        _ = write_cluster_file(self.folder, self.plan)
         self._wait_ready()
         return CLOCK.monotonic() - began
 

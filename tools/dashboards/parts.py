@@ -76,7 +76,7 @@ def line(
         by=tuple(by.split()),
         combine=combine,
     )
-    catalogue.require_answerable(query, instrument)
+    catalogue.require_supported_query(query, instrument)
     return Line(query=query, name=name, of_leader=of_leader)
 
 

@@ -18,7 +18,7 @@ from typing import Any
 from tools.surface.commands import verbs
 from tools.surface.sources import Sources
 
-PRINTERS = {"value": 0, "table": 1, "page": 2}
+PRINTERS = {"print_result": 0, "value": 0, "table": 1, "page": 2}  # earlier releases use `value`
 """The methods of dwctl's output, with the position of the document among their arguments.
 
 dwd calls `print_line`, which earlier releases name `say`.

@@ -14,7 +14,7 @@ from dwctl.context import NodeEntry
 from dwctl.output import Output
 from dwctl.session import Client, cluster_status, connected
 from dwd.base.errors import InvalidArgument, NotFound
-from dwd.base.units import first_few, format_duration
+from dwd.base.units import format_duration, join_first_few
 
 EXAMPLE = "Example: dwctl console; dwctl console --node n1 --via http://localhost:8490"
 _TUNNEL = (
@@ -41,7 +41,7 @@ def console(
     with _connect_to_node(node, client) as chosen:
         link = chosen.change(chosen.console.CreateLink, chosen.console_pb.CreateLinkRequest())
     url = (via or link.origin) + link.path
-    sink.value(
+    sink.print_result(
         {"url": url, "seconds": link.seconds, "role": link.role},
         (
             f"{url}\nOpen this link within {format_duration(link.seconds)}. It works once and signs you in with "
@@ -73,5 +73,5 @@ def _connect_to_node(node: str, client: Client) -> AbstractContextManager[Client
         )
     if matches := tuple(entry for entry in known if node in {entry.name, entry.id}):
         return connected(replace(cluster, nodes=matches))
-    hint = f"use one of: {first_few([entry.name for entry in known], 10)}"
+    hint = f"use one of: {join_first_few([entry.name for entry in known], 10)}"
     raise NotFound("console.node", f"this context has no node {node[:80]!r}", hint=hint)

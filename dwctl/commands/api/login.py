@@ -17,7 +17,7 @@ from dwctl import context as contexts
 from dwctl.commands.api.console import is_origin, needs_tunnel
 from dwctl.commands.context import log_in, warn_of_override
 from dwctl.output import Output
-from dwctl.tables import when
+from dwctl.tables import format_utc
 from dwd.base.errors import DeadlineExceeded, InvalidArgument, Unavailable
 
 EXAMPLE = "Example: dwctl login https://n1.example.com:7490"
@@ -49,9 +49,10 @@ def login(
         _ = (authority := Path(scratch, "authority.pem")).write_text(str(granted.get("authority")))
         who = log_in([str(granted.get("grpc"))], authority, str(granted["token"]), folder)
     chosen = contexts.save_current_context(name, folder / "cluster.json")
-    sink.value(
+    sink.print_result(
         {"context": chosen, "name": granted.get("name"), "role": who.role, "ends_unix_ms": who.ends_unix_ms},
-        f"signed in as {granted.get('name')} with role {who.role} until {when(who.ends_unix_ms)}; context {chosen}",
+        f"signed in as {granted.get('name')} with role {who.role} until {format_utc(who.ends_unix_ms)}; "
+        f"context {chosen}",
     )
     warn_of_override()
 

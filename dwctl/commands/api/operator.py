@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.credentials import read_credentials
-from dwctl.files import write_whole
+from dwctl.files import write_atomically
 from dwctl.output import Output, confirm
 from dwctl.renewal import certificate_request, new_key, renew
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
-from dwctl.tables import Column, add_revocation_warning, table, when
+from dwctl.tables import Column, add_revocation_warning, format_utc, table
 from dwd.base.errors import AlreadyExists, InvariantViolation, NotFound, OutcomeUnknown, StorageFailed, VersionRefused
 from dwd.base.escaping import quote_for_shell
 from dwd.base.units import DAY_MS, format_time_left
@@ -85,11 +85,12 @@ def add(
             raise VersionRefused("operator.scope", message, hint="upgrade every node first")
     _write_context(out, issued)
     operator = issued.operator
-    sink.value(
+    sink.print_result(
         {"directory": str(out), **as_document(operator)},
         (
             f"added operator {operator.name} as {_format_role(operator)}; the certificate is valid until "
-            f"{when(operator.ends_unix_ms)}, and dwctl renews it automatically\nnext: give {out} to {operator.name}, "
+            f"{format_utc(operator.ends_unix_ms)}, and dwctl renews it automatically\n"
+            f"next: give {out} to {operator.name}, "
             f"who then runs: dwctl context use {quote_for_shell(out)}"
         ),
     )
@@ -113,7 +114,7 @@ def list_(client: Client, sink: Output) -> None:
             _format_role(o),
             o.state,
             _format_time_left(o, reply.now_unix_ms),
-            when(o.ends_unix_ms)[:10],
+            format_utc(o.ends_unix_ms)[:10],
             o.added_by,
         )
         for o in reply.operators
@@ -134,13 +135,13 @@ def show(sink: Output, name: NameArgument, context: ContextOption = None) -> Non
     operator = next((o for o in reply.operators if o.name == name), None)
     if operator is None:
         raise NotFound("operator.not_found", f"operator {name!r} not found", hint="run `dwctl operator list`")
-    sink.value(
+    sink.print_result(
         _build_document(operator, reply.now_unix_ms),
         f"operator {operator.name}\n  role         {_format_role(operator)}\n  state        {operator.state}\n"
-        f"  certificate  until {when(operator.ends_unix_ms)} ({_format_time_left(operator, reply.now_unix_ms)})\n"
+        f"  certificate  until {format_utc(operator.ends_unix_ms)} ({_format_time_left(operator, reply.now_unix_ms)})\n"
         f"  key          {operator.key or 'not known yet'}\n"
-        f"  added        {when(operator.created_unix_ms)} by {operator.added_by}"
-        + (f"\n  revoked      {when(operator.changed_unix_ms)}" if operator.state == "revoked" else ""),
+        f"  added        {format_utc(operator.created_unix_ms)} by {operator.added_by}"
+        + (f"\n  revoked      {format_utc(operator.changed_unix_ms)}" if operator.state == "revoked" else ""),
     )
 
 
@@ -152,8 +153,8 @@ def renew_(client: Client, sink: Output) -> None:
         raise InvariantViolation("a connected client must have a context")
     issued = renew(client, cluster, read_credentials(cluster), seconds=RENEW_SECONDS)
     operator = issued.operator
-    sink.value(
-        as_document(operator), f"the certificate of {operator.name} is valid until {when(operator.ends_unix_ms)}"
+    sink.print_result(
+        as_document(operator), f"the certificate of {operator.name} is valid until {format_utc(operator.ends_unix_ms)}"
     )
 
 
@@ -165,7 +166,7 @@ def revoke(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
     """
     confirm(f"Revoke all access for operator {name}?", yes=yes, name=name)
     operator = client.change(client.operators.RevokeOperator, client.operators_pb.RevokeOperatorRequest(name=name))
-    sink.value(
+    sink.print_result(
         as_document(operator),
         add_revocation_warning(f"revoked operator {name}; requests in progress stop within seconds"),
     )
@@ -198,7 +199,7 @@ def _ensure_key(out: Path) -> bytes:
             return read_keys(out / "operator.key")
         out.mkdir(mode=0o700, parents=True, exist_ok=True)
         key = new_key()
-        write_whole(out / "operator.key", key.decode(), mode=0o600)
+        write_atomically(out / "operator.key", key.decode(), mode=0o600)
     except OSError as error:
         raise _make_write_error(out, error) from error
     return key
@@ -224,9 +225,9 @@ def _write_context(out: Path, issued: operators_pb2.IssuedOperator) -> None:
         "nodes": nodes,
     }
     try:
-        write_whole(out / "authority.pem", issued.authority.decode(), mode=0o600)
-        write_whole(out / "cluster.json", json.dumps(document, indent=2) + "\n", mode=0o600)
-        write_whole(out / "operator.pem", issued.certificate.decode(), mode=0o600)
+        write_atomically(out / "authority.pem", issued.authority.decode(), mode=0o600)
+        write_atomically(out / "cluster.json", json.dumps(document, indent=2) + "\n", mode=0o600)
+        write_atomically(out / "operator.pem", issued.certificate.decode(), mode=0o600)
     except OSError as error:
         raise _make_write_error(out, error) from error
 

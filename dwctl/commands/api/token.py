@@ -9,7 +9,7 @@ import typer
 
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
-from dwctl.tables import Column, add_revocation_warning, table, when
+from dwctl.tables import Column, add_revocation_warning, format_utc, table
 from dwd.base.units import format_time_left
 
 if TYPE_CHECKING:
@@ -62,11 +62,11 @@ def create(
         name=name, role=role.value, user=user, scopes=[_parse_scope(client, text) for text in scope or ()], days=days
     )
     token = client.change(client.tokens.CreateToken, request)
-    sink.value(
+    sink.print_result(
         as_document(token),
         (
             f"token  {token.id}\nsecret {token.secret}\nSave the secret now: it is not shown again. It expires at "
-            f"{when(token.expires_unix_ms)}. Clients send it as: Authorization: Bearer SECRET"
+            f"{format_utc(token.expires_unix_ms)}. Clients send it as: Authorization: Bearer SECRET"
         ),
     )
 
@@ -95,13 +95,13 @@ def list_(client: Client, sink: Output) -> None:
 def show(client: Client, sink: Output, token: IdArgument) -> None:
     """Show a token's role, scopes, expiry and creator."""
     info = client.ask(client.tokens.GetToken, client.tokens_pb.GetTokenRequest(id=token))
-    sink.value(
+    sink.print_result(
         as_document(info),
         f"token {info.id}\n  name     {info.name}\n  role     {info.role}\n  state    {info.state}\n"
-        f"  until    {when(info.expires_unix_ms)}\n"
+        f"  until    {format_utc(info.expires_unix_ms)}\n"
         + (f"  user     {info.user}\n  scopes   {_format_scopes(info)}\n" if info.user else "")
-        + f"  created  {when(info.created_unix_ms)} by {info.created_by}"
-        + (f"\n  revoked  {when(info.changed_unix_ms)}" if info.state == "revoked" else ""),
+        + f"  created  {format_utc(info.created_unix_ms)} by {info.created_by}"
+        + (f"\n  revoked  {format_utc(info.changed_unix_ms)}" if info.state == "revoked" else ""),
     )
 
 
@@ -110,7 +110,7 @@ def revoke(client: Client, sink: Output, token: IdArgument, yes: YesFlag = False
     """Revoke a token. This takes effect on every node within five seconds."""
     confirm(f"Revoke token {token}?", yes=yes, name=token)
     info = client.change(client.tokens.RevokeToken, client.tokens_pb.RevokeTokenRequest(id=token))
-    sink.value(as_document(info), add_revocation_warning(f"revoked token {token}"))
+    sink.print_result(as_document(info), add_revocation_warning(f"revoked token {token}"))
 
 
 def _parse_scope(client: Client, text: str) -> tokens_pb2.Scope:

@@ -31,7 +31,7 @@ def explain(
     info = fields[0]
     width = max((len(rule.name) for rule in info.rules), default=0)
     lines = [f"{info.name}: {info.about}", *(f"  {rule.name:{width}}  {rule.allowed}" for rule in info.rules)]
-    sink.value(as_document(info), "\n".join(lines))
+    sink.print_result(as_document(info), "\n".join(lines))
 
 
 @app.command("test", epilog="Example: dwctl validate test bucket.name My_Bucket")
@@ -48,6 +48,6 @@ def judge(
     text = f"the value is valid for {field}"
     if not verdict.accepted:
         text = f"rejected by rule {verdict.broken.name}: {field} accepts {verdict.broken.allowed}\n  {verdict.message}"
-    sink.value(as_document(verdict), text)
+    sink.print_result(as_document(verdict), text)
     if not verdict.accepted:
         raise typer.Exit(Exit.FAILED)

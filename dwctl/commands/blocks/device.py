@@ -9,7 +9,7 @@ import typer
 from dwctl.jobs import ForceLastJobFlags, JobFlags, run_job
 from dwctl.output import Output
 from dwctl.session import Client, as_document
-from dwctl.tables import Column, table, when
+from dwctl.tables import Column, format_utc, table
 from dwd.base.short_ids import resolve_id_prefix
 from dwd.base.units import format_bytes, natural_sort_key
 
@@ -63,7 +63,7 @@ def show(client: Client, sink: Output, device: DeviceArgument) -> None:
     lines = [
         f"{name:<11} {value}" for name, value in zip(NAMES, _format_row(shown), strict=True) if value not in {"-", ""}
     ]
-    sink.value(as_document(shown), "\n".join(lines))
+    sink.print_result(as_document(shown), "\n".join(lines))
 
 
 def _format_row(device: devices_pb2.Device) -> tuple[str, ...]:
@@ -79,14 +79,14 @@ def _format_row(device: devices_pb2.Device) -> tuple[str, ...]:
         format_bytes(device.reserve_bytes) if known else "-",
         f"{device.fragments:,}" if known else "-",
         str(device.errors) if device.answered else "-",
-        when(device.scrub.last_ended_unix_ms) if device.scrub.last_ended_unix_ms else "-",
+        format_utc(device.scrub.last_ended_unix_ms) if device.scrub.last_ended_unix_ms else "-",
         _format_avoidance(device),
         _format_reason(device),
     )
 
 
 def _format_reason(device: devices_pb2.Device) -> str:
-    since = f"since {when(device.full_since_unix_ms)}: " if device.full_since_unix_ms else ""
+    since = f"since {format_utc(device.full_since_unix_ms)}: " if device.full_since_unix_ms else ""
     return f"{since}{device.reason}" if device.reason else "-"
 
 

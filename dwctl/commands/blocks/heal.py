@@ -71,7 +71,7 @@ def fetch_heal_status(client: Client) -> heal_pb2.HealStatusReply:
 
 def _print_status(sink: Output, reply: heal_pb2.HealStatusReply) -> None:
     lines = (heal_page.title(reply), *reply.alarms, *heal_page.summary_lines(reply, now_unix_ms()))
-    tables = [heal_page.urgency_table(reply), heal_page.nodes(reply), heal_page.devices(reply)]
+    tables = [heal_page.urgency_table(reply), heal_page.nodes_table(reply), heal_page.devices_table(reply)]
     sink.page(lines, [*tables, heal_page.deferred_repairs_table(reply)] if reply.parked else tables, as_document(reply))
 
 
@@ -89,7 +89,7 @@ def list_(
     known = client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest(), seconds=STATUS_SECONDS).nodes
     request = client.heal_pb.ListRepairsRequest(state=state, cause=cause, bucket=bucket, block=block, limit=limit)
     reply = client.ask(client.healing.ListRepairs, request, seconds=STATUS_SECONDS)
-    sink.table(heal_page.repairs(reply, {n.id: n.name for n in known}), as_document(reply))
+    sink.table(heal_page.repairs_table(reply, {n.id: n.name for n in known}), as_document(reply))
     if reply.unreachable:
         sink.note(f"no response from: {', '.join(reply.unreachable)}")
 
@@ -109,7 +109,7 @@ def retry(
         block = resolve_id_prefix(block, parked, what="block", see="dwctl heal status")
     reply = client.change(client.healing.RetryRepairs, client.heal_pb.RetryRepairsRequest(block=block))
     missing = f"; no response from: {', '.join(reply.unreachable)}" if reply.unreachable else ""
-    sink.value(as_document(reply), f"retrying {counted(reply.retried, 'block')}{missing}")
+    sink.print_result(as_document(reply), f"retrying {counted(reply.retried, 'block')}{missing}")
 
 
 @app.command(epilog="Example: dwctl heal pace 50MiB; dwctl heal pace auto --objective 15")
@@ -131,4 +131,4 @@ def pace(
     request = client.heal_pb.SetHealingRequest(pace=wanted, exposure_minutes=objective)
     reply = client.change(client.healing.SetHealing, request)
     text = "adapts to client latency" if reply.pace == "auto" else f"{format_bytes(int(reply.pace))}/s per device"
-    sink.value(as_document(reply), f"pace: {text}; exposure objective: {reply.exposure_minutes} min")
+    sink.print_result(as_document(reply), f"pace: {text}; exposure objective: {reply.exposure_minutes} min")

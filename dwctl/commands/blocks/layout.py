@@ -38,12 +38,12 @@ def show(
     """Show each device's target share of the data, and the layouts still in use."""
     request = client.layout_pb.ShowLayoutRequest(profile=profile)
     view = client.ask(client.layouts.ShowLayout, request)
-    for line in layout_page.head(view):
+    for line in layout_page.summary_lines(view):
         sink.note(line)
-    sink.table(layout_page.devices(view, tree=sink.on_terminal), as_document(view))
+    sink.table(layout_page.devices_table(view, tree=sink.on_terminal), as_document(view))
     if not sink.as_json and len(view.epochs) > 1:
         print_line("")
-        sink.table(layout_page.epochs(view), {})
+        sink.table(layout_page.epochs_table(view), {})
 
 
 @app.command(epilog="Example: dwctl layout plan --add-node n7@zone-b:1000")
@@ -114,7 +114,7 @@ def revert(
 def drop(client: Client, sink: Output) -> None:
     """Discard the staged layout."""
     reply = client.change(client.layouts.DropStagedLayout, client.layout_pb.DropStagedLayoutRequest())
-    sink.value(as_document(reply), "discarded the staged layout" if reply.existed else "no layout is staged")
+    sink.print_result(as_document(reply), "discarded the staged layout" if reply.existed else "no layout is staged")
 
 
 @app.command(epilog="Example: dwctl layout auto off")
@@ -135,7 +135,7 @@ def auto(
         if reply.automatic
         else "new layouts stay staged until you run `dwctl layout apply`"
     )
-    sink.value(as_document(reply), text)
+    sink.print_result(as_document(reply), text)
 
 
 def _resolve_staged_hash(client: Client, wanted: str) -> str:
@@ -155,7 +155,7 @@ def _resolve_staged_hash(client: Client, wanted: str) -> str:
 def _apply(client: Client, digest: str, sink: Output, *, force: bool) -> None:
     request = client.layout_pb.ApplyLayoutRequest(hash=digest, force=force)
     applied = client.change(client.layouts.ApplyLayout, request, seconds=PLAN_SECONDS)
-    sink.value(
+    sink.print_result(
         as_document(applied),
         f"applied layout {applied.epoch}; data is moving in the background, see `dwctl layout show`",
     )
@@ -163,7 +163,7 @@ def _apply(client: Client, digest: str, sink: Output, *, force: bool) -> None:
 
 def _print_plan(planned: layout_pb2.LayoutPlan, sink: Output) -> None:
     if sink.as_json:
-        sink.value(as_document(planned), "")
+        sink.print_result(as_document(planned), "")
         return
     for line in layout_page.format_plan_summary(planned):
         sink.note(line)

@@ -80,7 +80,7 @@ def explain(
         what=what, tier=tier, criticality=criticality, devices=devices, nodes=nodes, zones=zones
     )
     explanation = client.ask(client.profiles.ExplainProfile, request)
-    sink.value(as_document(explanation), "\n".join(explanation_lines(explanation)))
+    sink.print_result(as_document(explanation), "\n".join(explanation_lines(explanation)))
 
 
 @app.command("tier", epilog="Example: dwctl profile tier; dwctl profile tier enterprise")
@@ -95,7 +95,7 @@ def tier_(
     """
     call = client.change if name else client.ask
     reply = call(client.profiles.SetTier, client.profiles_pb.SetTierRequest(tier=name))
-    sink.value(as_document(reply), f"tier {reply.tier}" + (" is now in effect" if reply.changed else ""))
+    sink.print_result(as_document(reply), f"tier {reply.tier}" + (" is now in effect" if reply.changed else ""))
 
 
 def explanation_lines(found: profiles_pb2.ProfileExplanation) -> Iterator[str]:

@@ -9,7 +9,7 @@ import typer
 from dwctl.jobs import JobFlags, run_job
 from dwctl.output import Output
 from dwctl.session import Client, as_document
-from dwctl.tables import Column, table, when
+from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import format_bytes, natural_sort_key
 
@@ -84,8 +84,8 @@ def _format_row(device: devices_pb2.Device) -> tuple[str, ...]:
         progress,
         f"{scrub.found:,}" if scrub.running else "-",
         f"{format_bytes(int(scrub.bytes_per_second))}/s" if scrub.running and scrub.bytes_per_second else "-",
-        when(scrub.ends_unix_ms) if scrub.ends_unix_ms else "-",
-        when(scrub.last_ended_unix_ms) if scrub.last_ended_unix_ms else "never",
+        format_utc(scrub.ends_unix_ms) if scrub.ends_unix_ms else "-",
+        format_utc(scrub.last_ended_unix_ms) if scrub.last_ended_unix_ms else "never",
         format_bytes(scrub.last_bytes) if scrub.last_ended_unix_ms else "-",
         f"{scrub.last_found:,}" if scrub.last_ended_unix_ms else "-",
         scrub.order if scrub.running and scrub.order else "-",
@@ -103,7 +103,7 @@ def period(
 ) -> None:
     """Set the scrub period in days. The default is 7, or 1 for the High-Stakes tier and 3 for the Hyperscale tier."""
     reply = client.change(client.devices.SetScrubPeriod, client.devices_pb.SetScrubPeriodRequest(days=days))
-    sink.value(as_document(reply), _describe_period(reply.days))
+    sink.print_result(as_document(reply), _describe_period(reply.days))
 
 
 def _describe_period(days: float) -> str:

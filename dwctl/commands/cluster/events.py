@@ -11,12 +11,12 @@ from dwctl import live_view
 from dwctl.credentials import now_unix_ms
 from dwctl.output import Output
 from dwctl.session import GROUP_MAX, STATUS_SECONDS, Client, ContextOption, admin, as_document
-from dwctl.tables import Column, Table, table, when
+from dwctl.tables import Column, Table, format_utc, table
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.escaping import escape_invisible
 from dwd.base.ids import parse_event_name
 from dwd.base.instants import parse_since
-from dwd.base.units import first_few
+from dwd.base.units import join_first_few
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import events_pb2
@@ -85,12 +85,14 @@ def events(
 
 def events_table(found: Iterable[events_pb2.Event]) -> Table:
     columns = ("event", "time", Column(name="kind", rank=2), Column(name="cause", rank=1), _WHAT)
-    return table("events", columns, ((e.id, when(e.unix_ms), e.kind, e.cause or "-", _describe(e)) for e in found))
+    return table(
+        "events", columns, ((e.id, format_utc(e.unix_ms), e.kind, e.cause or "-", _describe(e)) for e in found)
+    )
 
 
 def event_line(event: events_pb2.Event) -> str:
     """Formats the event as one line, for output without a table."""
-    return f"{event.id}  {when(event.unix_ms)}  {escape_invisible(_describe(event))}" + (
+    return f"{event.id}  {format_utc(event.unix_ms)}  {escape_invisible(_describe(event))}" + (
         f" (cause: {event.cause})" if event.cause else ""
     )
 
@@ -151,7 +153,7 @@ def _follow(context: str | None, filters: dict[str, Any], first: events_pb2.List
 
 def _print_each(batch: Iterable[events_pb2.Event], sink: Output) -> None:
     for event in batch:
-        sink.value(as_document(event), event_line(event))
+        sink.print_result(as_document(event), event_line(event))
 
 
 def _parse_event_number(event: str) -> int:
@@ -162,7 +164,7 @@ def _show_causes_and_effects(client: Client, event: str, sink: Output) -> None:
     reply = client.ask(client.events.GetEvent, client.events_pb.GetEventRequest(id=event))
     shown = reply.event
     lines = [event_line(shown), f"  kind: {shown.kind} ({shown.severity})"]
-    lines += [f"  about: {first_few(shown.about, SUBJECTS_NAMED_MAX)}"] if shown.about else []
+    lines += [f"  about: {join_first_few(shown.about, SUBJECTS_NAMED_MAX)}"] if shown.about else []
     if shown.cause:
         lost = reply.causes[0].cause if reply.causes else shown.cause
         lines += ["causes:", *([f"  {lost} (not shown, or no longer retained)"] if lost else [])]
@@ -172,6 +174,6 @@ def _show_causes_and_effects(client: Client, event: str, sink: Output) -> None:
     if reply.effects:
         lines += ["effects:", *(f"  {event_line(effect)}" for effect in reply.effects)]
         lines += ["  and more"] if reply.more_effects else []
-    sink.value(as_document(reply), "\n".join(lines))
+    sink.print_result(as_document(reply), "\n".join(lines))
     if reply.stale:
         sink.note(STALE)

@@ -9,8 +9,8 @@ import typer
 from dwctl.context import save_discovered_nodes
 from dwctl.output import Output, confirm, print_line
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
-from dwctl.tables import Column, Table, table, when
-from dwctl.views.raft_page import epoch_name
+from dwctl.tables import Column, Table, format_utc, table
+from dwctl.views.raft_page import format_recovery_epoch
 from dwd.base.errors import Conflict, Unavailable
 from dwd.base.units import counted
 
@@ -93,7 +93,7 @@ def apply(
         confirm("Remove the lost voters and permanently fence their nodes?", yes=yes, name="recover")
         last = client.raft_pb.RecoveryProgress()
         request = client.raft_pb.ApplyRecoveryRequest(hash=plan_hash, places=_list_addresses(client, at))
-        with sink.steps() as step:
+        with sink.report_steps() as step:
             step("contacting all nodes")
             for last in client.stream(client.raft.ApplyRecovery, request, seconds=APPLY_SECONDS):
                 step(last.step)
@@ -102,9 +102,9 @@ def apply(
     if not last.finished:
         raise Unavailable("recover.unfinished", "the recovery was interrupted", hint="rerun the same command")
     groups = len(last.groups)
-    sink.value(
+    sink.print_result(
         as_document(last),
-        f"recovered {counted(groups, 'group')}, recovery epoch {epoch_name(last.epoch)}",
+        f"recovered {counted(groups, 'group')}, recovery epoch {format_recovery_epoch(last.epoch)}",
     )
     for warning in last.warnings:
         sink.note(f"warning: {warning}")
@@ -129,8 +129,8 @@ def history(client: Client, sink: Output) -> None:
     )
     rows = (
         (
-            epoch_name(r.epoch),
-            when(r.ordered_unix_ms),
+            format_recovery_epoch(r.epoch),
+            format_utc(r.ordered_unix_ms),
             r.ordered_by,
             str(r.groups),
             str(r.groups_with_losses),

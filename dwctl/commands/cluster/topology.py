@@ -9,7 +9,7 @@ import typer
 
 from dwctl.output import Output
 from dwctl.session import Client, as_document
-from dwctl.tables import ID_CHARS, Column, table, when
+from dwctl.tables import ID_CHARS, Column, format_utc, table
 from dwd.base.units import counted, format_bytes, format_duration
 
 if TYPE_CHECKING:
@@ -87,7 +87,7 @@ def autopilot(client: Client, sink: Output) -> None:
     state = f"autopilot removes nodes that stay down for {format_duration(reply.grace_seconds)}"
     off = "autopilot is off; turn it on with: dwctl settings set autopilot.enabled on"
     rows = (
-        (node.name, when(node.down_since_unix_ms), node.waits_for or "nothing (next to be removed)")
+        (node.name, format_utc(node.down_since_unix_ms), node.waits_for or "nothing (next to be removed)")
         for node in reply.nodes
     )
     down_nodes = table("nodes are down", ("node", Column(name="down since", rank=1), "held back by"), rows)

@@ -59,7 +59,7 @@ def status(
     if sink.on_terminal:
         sink.console().print(status_page.render_status_page(reply, width=sink.console().width))
     else:
-        lines = (status_page.title(reply), *status_page.head(reply), *status_page.reasons(reply))
+        lines = (status_page.title(reply), *status_page.summary_lines(reply), *status_page.list_health_problems(reply))
         sink.page(lines, status_page.tables(reply), as_document(reply))
     if check:
         raise typer.Exit(CHECK_EXITS.get(reply.health, Exit.FAILED))
@@ -83,7 +83,7 @@ def verify(
     if ended.state != "done":
         print_job_result(ended, sink)
     stats = json.loads(ended.result)
-    sink.value(
+    sink.print_result(
         stats,
         (
             f"{counted(stats['blocks_done'], 'block', commas=True)}: {stats['fragments_found']:,} of "

@@ -28,4 +28,4 @@ def wait(
     except KeyboardInterrupt:
         sink.report_interrupt("stopped waiting", "the cluster is not affected; rerun the command to keep waiting")
         raise
-    sink.value({"conditions": findings}, "\n".join(f"condition met: {text}" for text in findings))
+    sink.print_result({"conditions": findings}, "\n".join(f"condition met: {text}" for text in findings))

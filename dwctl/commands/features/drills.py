@@ -18,9 +18,9 @@ from dwctl.jobs import ForcibleJobFlags, drop_empty, follow_job, prepare_job_arg
 from dwctl.output import Output, confirm, print_exact
 from dwctl.plans import PLAN_SECONDS, format_plan
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
-from dwctl.tables import Column, table, when
+from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import Corrupt, InvalidArgument, OutcomeUnknown
-from dwd.base.formats.signed_reports import FORMS, signature_of
+from dwd.base.formats.signed_reports import FORMS, extract_signature
 from dwd.base.frozen import frozen
 from dwd.base.quantities import parse_duration
 from dwd.base.units import DAY_SECONDS, format_duration
@@ -72,7 +72,7 @@ def list_(client: Client, sink: Output) -> None:
         (
             drill["name"],
             *(_format_run(drill["runs"][-1]) if drill["runs"] else never),
-            when(drill["due_unix_ms"]),
+            format_utc(drill["due_unix_ms"]),
             drill["does"],
         )
         for drill in listing["scenarios"]
@@ -133,7 +133,7 @@ def run(
             request = client.drills_pb.LendDrillIdentityRequest(job=job, identity=secret)
             client.change(client.drills.LendDrillIdentity, request)
         if not flags.wait:
-            sink.value({"job": job}, job)
+            sink.print_result({"job": job}, job)
             return
         ended = follow_job(client, sink, job)
         _show_report(client, sink, job, files)
@@ -162,8 +162,8 @@ def schedule(
         request.cron, request.window_seconds = cron, _parse_capped_duration(window)
         _confirm_plan(client, sink, arguments, "run this drill unattended?", yes=yes, force=False)
     reply = client.change(client.drills.ScheduleDrill, request)
-    text = f"runs next at {when(reply.due_unix_ms)}" if reply.cron else "is not scheduled"
-    sink.value(as_document(reply), f"{scenario} {text}")
+    text = f"runs next at {format_utc(reply.due_unix_ms)}" if reply.cron else "is not scheduled"
+    sink.print_result(as_document(reply), f"{scenario} {text}")
 
 
 @app.command(epilog="Example: dwctl drill report j142 --out j142.pdf")
@@ -185,16 +185,16 @@ def check(
     signer: Annotated[str, typer.Option(help="The signer key from `dwctl drill list`. Never take it from the report.")],
 ) -> None:
     """Verify the signature of a report. No cluster is needed."""
-    from dwd.base.signatures import is_signed
+    from dwd.base.signatures import is_valid_signature
 
     if not re.fullmatch("[0-9a-fA-F]{64}", signer):
         raise InvalidArgument("drill.signer", "--signer must be 64 hexadecimal digits", hint="see `dwctl drill list`")
     with convert_file_errors(file, code="drill.file"):
         content = read_bytes(file)
-    if not is_signed(bytes.fromhex(signer), *signature_of(content)):
+    if not is_valid_signature(bytes.fromhex(signer), *extract_signature(content)):
         message = f"{file} was altered or signed with a different key"
         raise Corrupt("drill.signature", message, hint="download it again with `dwctl drill report`")
-    sink.value({"file": str(file), "signer": signer}, f"intact: {file} is signed by the specified key")
+    sink.print_result({"file": str(file), "signer": signer}, f"intact: {file} is signed by the specified key")
 
 
 @app.command(epilog="Example: dwctl drill compare full-restore --last 5")
@@ -241,7 +241,7 @@ def stop(
             "drill.undoing", message, hint="cleanup continues in the background; see `dwctl drill list`"
         )
     text = f"stopped {', '.join(reply.stopped)}" if reply.stopped else "no drill is running"
-    sink.value(as_document(reply), f"{text}; no injected faults remain")
+    sink.print_result(as_document(reply), f"{text}; no injected faults remain")
 
 
 @app.command(epilog="Example: dwctl drill canary on --every 10s")
@@ -261,7 +261,7 @@ def canary(
         every_seconds=_parse_capped_duration(every) if switch is Switch.ON else 0
     )
     status = as_document(client.change(client.drills.SetCanaries, request))
-    sink.value(status, _describe_canaries(status))
+    sink.print_result(status, _describe_canaries(status))
 
 
 def _confirm_plan(
@@ -271,7 +271,7 @@ def _confirm_plan(
     request = client.jobs_pb.PlanJobRequest(kind=KIND, arguments=arguments, force=force)
     plan = client.ask(client.jobs.PlanJob, request, seconds=PLAN_SECONDS)
     for line in format_plan(plan):
-        (sink if yes else sink.for_question()).note(line)
+        (sink if yes else sink.for_prompt()).note(line)
     confirm(f"{arguments.get('scenario')}: {question}", yes=yes)
     return str(plan.hash)
 
@@ -283,7 +283,7 @@ def _show_report(client: Client, sink: Output, drill: str, files: Mapping[Path, 
     if sink.form is Form.JSON:
         print_exact(reply.content.decode().rstrip())  # the signature covers this exact text
     else:
-        sink.value(report, "" if sink.as_json else "\n".join(_format_report(report)))
+        sink.print_result(report, "" if sink.as_json else "\n".join(_format_report(report)))
     for path, form in files.items():
         try:
             path.write_bytes(client.ask(client.drills.GetDrillReport, request(drill=reply.job, format=form)).content)
@@ -312,7 +312,7 @@ def _format_run(result: Mapping[str, Any]) -> tuple[str, ...]:
     figures = _format_seconds(result["rto_seconds"]), _format_seconds(result["rpo_seconds"])
     return (
         result["job"],
-        when(result["began_unix_ms"]),
+        format_utc(result["began_unix_ms"]),
         "live" if result["live"] else "scratch",
         result["result"],
         *figures,
@@ -322,7 +322,7 @@ def _format_run(result: Mapping[str, Any]) -> tuple[str, ...]:
 def _describe_canaries(status: Mapping[str, Any]) -> str:
     if not status["every_seconds"]:
         return "canaries are off"
-    late = f"; OVERDUE since {when(status['last_unix_ms'])}, see `dwctl worker list`" if status["overdue"] else ""
+    late = f"; OVERDUE since {format_utc(status['last_unix_ms'])}, see `dwctl worker list`" if status["overdue"] else ""
     return f"a canary is written every {_format_seconds(status['every_seconds'])}; {status['written']:,} so far{late}"
 
 

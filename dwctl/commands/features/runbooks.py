@@ -14,7 +14,7 @@ from dwctl.runbooks import page
 from dwctl.runbooks.follower import Follower
 from dwctl.runbooks.trial import start_trial_cluster
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
-from dwctl.tables import Column, table, when
+from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import InvalidArgument, SafetyRefused
 from dwd.base.units import format_duration
 from dwd.base.user_files import read_secret, read_text
@@ -55,7 +55,7 @@ def show(
     """Show a runbook's purpose, parameters and steps."""
     info = _lint_or_raise(runbook, context, sink)
     if source or sink.as_json:
-        sink.value(as_document(info), info.source.rstrip())
+        sink.print_result(as_document(info), info.source.rstrip())
         return
     page.show_markdown(f"**{info.name}**: {info.summary}\n\n{info.description}")
     print_line("")
@@ -84,7 +84,7 @@ def lint(
 
     A file needs no cluster. Prints each problem with its line number, and exits 2 if there are any.
     """
-    sink.value(
+    sink.print_result(
         as_document(_lint_or_raise(runbook, context, sink, here=not (context or _is_stored(runbook)))),
         f"{runbook}: no problems",
     )
@@ -123,7 +123,7 @@ def run(
     if wait:
         Follower(started.job, context, sink, scripts=allow_scripts).follow()
     else:
-        sink.value(page.document(started), started.job)
+        sink.print_result(page.run_document(started), started.job)
         sink.note(f"the run continues in the background; see `dwctl runbook status {started.job} --follow`")
 
 
@@ -175,7 +175,7 @@ def approve(
     confirm(f"{'Reject' if refuse else 'Approve'} {step} of {job}?", yes=yes)
     request = client.runbooks_pb.RunbookWord(job=job, step=step, text=comment, negative=refuse)
     reply = client.change(client.runbooks.ApproveRunbookStep, request)
-    sink.value(as_document(reply), f"{'rejected' if refuse else 'approved'} {reply.step}\n{reply.next}".strip())
+    sink.print_result(as_document(reply), f"{'rejected' if refuse else 'approved'} {reply.step}\n{reply.next}".strip())
 
 
 @app.command(epilog="Example: dwctl runbook answer j142 high")
@@ -191,7 +191,7 @@ def answer(
     """Answer a run's question, or report the outcome of an interrupted step."""
     request = client.runbooks_pb.RunbookWord(job=job, step=step, text=text)
     reply = client.change(client.runbooks.AnswerRunbookStep, request)
-    sink.value(as_document(reply), f"answered {reply.step}")
+    sink.print_result(as_document(reply), f"answered {reply.step}")
 
 
 @app.command(epilog="Example: dwctl runbook status j142 --follow")
@@ -212,7 +212,7 @@ def status(
     with admin(context) as client:
         reply = client.ask(client.runbooks.GetRunbookRun, client.runbooks_pb.GetRunbookRunRequest(job=job))
     if source:
-        sink.value(page.document(reply), reply.source.rstrip())
+        sink.print_result(page.run_document(reply), reply.source.rstrip())
     else:
         _show_run(reply, sink, "; ".join(filter(None, (f"{reply.job} {reply.state}", reply.outcome))))
 
@@ -232,7 +232,15 @@ def history(
 
 def _format_run(record: pb.RunbookRun) -> tuple[str, ...]:
     took = format_duration(max(0, record.ended_unix_ms - record.began_unix_ms) / 1000) if record.ended_unix_ms else "-"
-    return record.job, record.runbook, record.state, when(record.began_unix_ms), took, record.started_by, record.outcome
+    return (
+        record.job,
+        record.runbook,
+        record.state,
+        format_utc(record.began_unix_ms),
+        took,
+        record.started_by,
+        record.outcome,
+    )
 
 
 def _show_run(record: pb.RunbookRun, sink: Output, footer: str) -> None:
@@ -240,7 +248,7 @@ def _show_run(record: pb.RunbookRun, sink: Output, footer: str) -> None:
         page.show_head(record)
         for step in record.steps:
             page.show_step(step)
-    sink.value(page.document(record), f"\n{footer}")
+    sink.print_result(page.run_document(record), f"\n{footer}")
 
 
 def _summarize_dry_run(rehearsal: pb.RunbookRun) -> str:
@@ -265,7 +273,7 @@ def _lint_or_raise(runbook: str, context: str | None, sink: Output, *, here: boo
         with admin(context) as client:
             info = client.ask(client.runbooks.LintRunbook, _resolve_runbook(runbook))
     if info.problems:
-        sink.value(
+        sink.print_result(
             as_document(info), "\n".join(f"{runbook}:{problem.line}: {problem.message}" for problem in info.problems)
         )
         raise InvalidArgument("runbook.invalid", f"{runbook} is not valid", hint="see `dwctl help runbooks.md`")

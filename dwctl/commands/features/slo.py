@@ -11,7 +11,7 @@ import typer
 from dwctl.files import convert_file_errors
 from dwctl.output import Output, print_exact
 from dwctl.session import Client, as_document
-from dwctl.tables import Column, Table, table, when
+from dwctl.tables import Column, Table, format_utc, table
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import floor_percent, format_duration
 from dwd.base.user_files import read_text
@@ -100,7 +100,7 @@ def apply(
         for objective in objectives
     ]
     verdict = "no changes" if not lines else "dry run: nothing was changed" if dry_run else "applied"
-    sink.value(as_document(reply), "\n".join([*lines, verdict]))
+    sink.print_result(as_document(reply), "\n".join([*lines, verdict]))
 
 
 @app.command(epilog="Example: dwctl slo report --month this --out slo.pdf; dwctl slo report --list")
@@ -142,7 +142,7 @@ def report(
         "files": [str(path) for path in files],
     }
     if files or sink.as_json:
-        sink.value(document, "\n".join(f"wrote the report for {markdown.month} to {path}" for path in files))
+        sink.print_result(document, "\n".join(f"wrote the report for {markdown.month} to {path}" for path in files))
     else:
         print_exact(text)  # line wrapping would break Markdown tables
         sink.note(f"this output is Markdown; for a PDF, run: dwctl slo report --month {markdown.month} --out slo.pdf")
@@ -198,7 +198,7 @@ def _build_episodes_table(reply: pb.ObjectiveExplanation) -> Table:
     )
     rows = (
         (
-            when(episode.from_unix_ms),
+            format_utc(episode.from_unix_ms),
             format_duration((episode.to_unix_ms - episode.from_unix_ms) / 1000),
             f"{episode.share:.0%}",
             f"{episode.event} {episode.event_text}" if episode.event else "-",
@@ -210,7 +210,9 @@ def _build_episodes_table(reply: pb.ObjectiveExplanation) -> Table:
 
 def _describe_maintenance(reply: pb.SloStatus | pb.ObjectiveExplanation) -> Iterator[str]:
     for span in reply.maintenance:
-        yield f"maintenance is excluded from {when(span.from_unix_ms)} to {when(span.to_unix_ms)}: {span.why}"
+        yield (
+            f"maintenance is excluded from {format_utc(span.from_unix_ms)} to {format_utc(span.to_unix_ms)}: {span.why}"
+        )
 
 
 def _format_percent(share: float, digits: int) -> str:

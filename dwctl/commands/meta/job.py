@@ -89,7 +89,7 @@ def start(
 def show(client: Client, sink: Output, job: JobArgument) -> None:
     """Show a job's plan, progress, blockers and result."""
     info = client.ask(client.jobs.GetJob, client.jobs_pb.GetJobRequest(job=job))
-    sink.value(as_document(info), "\n".join(format_job_details(info)))
+    sink.print_result(as_document(info), "\n".join(format_job_details(info)))
 
 
 def format_job_details(job: jobs_pb2.JobInfo) -> list[str]:
@@ -151,7 +151,7 @@ def _apply_action(client: Client, sink: Output, job: str, action: str, outcome: 
     pb = client.jobs_pb
     request = pb.SetJobRequest(job=job, action=pb.JobAction.Value(f"JOB_ACTION_{action}"))
     info = client.change(client.jobs.SetJob, request)
-    sink.value(as_document(info), f"{job} {outcome}")
+    sink.print_result(as_document(info), f"{job} {outcome}")
 
 
 def format_job_arguments(job: jobs_pb2.JobInfo) -> str:

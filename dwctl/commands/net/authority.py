@@ -9,8 +9,8 @@ import typer
 from dwctl.jobs import ForceFlag, WaitFirstJobFlags, run_job
 from dwctl.output import Output, print_line
 from dwctl.session import Client, ContextOption, admin, cluster_status
-from dwctl.tables import Column, Table, table, when
-from dwctl.trust import is_certificate_of
+from dwctl.tables import Column, Table, format_utc, table
+from dwctl.trust import is_certificate_issued_by
 from dwd.base.errors import InvalidArgument, SafetyRefused
 from dwd.base.units import format_time_left, natural_sort_key
 
@@ -66,7 +66,7 @@ def show(client: Client, sink: Output) -> None:
         (
             authority.name,
             authority.state,
-            when(authority.begins_unix_ms),
+            format_utc(authority.begins_unix_ms),
             format_time_left((authority.ends_unix_ms - now) / 1000),
         )
         for authority in status.authorities
@@ -120,7 +120,7 @@ def rotate(
 @app.command(epilog="Example: dwctl cluster authority drop 0123456789abcdef")
 def drop(client: Client, sink: Output, flags: WaitFirstJobFlags, name: NameArgument, force: ForceFlag = False) -> None:
     """Stop trusting an old CA. Fails while you or any node still use a certificate that it issued."""
-    if client.cluster is not None and is_certificate_of(client.cluster, name) and not force:
+    if client.cluster is not None and is_certificate_issued_by(client.cluster, name) and not force:
         raise SafetyRefused(
             "authority.own_certificate",
             f"your own certificate was issued by CA {name}, so no node would accept it afterwards",

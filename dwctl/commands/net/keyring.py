@@ -12,7 +12,7 @@ from dwctl.files import convert_file_errors
 from dwctl.jobs import WaitFirstJobFlags, run_job
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
-from dwctl.tables import Column, table, when
+from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import parse_duration
 from dwd.base.user_files import read_secret
@@ -50,7 +50,12 @@ def list_(client: Client, sink: Output) -> None:
     keys = client.ask(client.keys.KeyringStatus, client.keys_pb.KeyringStatusRequest()).named_keys
     columns = ("name", Column(name="state", is_state=True), Column(name="created", rank=2), "held by")
     rows = [
-        (key.name, "enabled" if key.enabled else "disabled", when(key.created_unix_ms), key.vault or "the cluster")
+        (
+            key.name,
+            "enabled" if key.enabled else "disabled",
+            format_utc(key.created_unix_ms),
+            key.vault or "the cluster",
+        )
         for key in keys
     ]
     sink.table(table("named keys", columns, rows), {"named_keys": [as_document(key) for key in keys]})
@@ -60,7 +65,7 @@ def list_(client: Client, sink: Output) -> None:
 def create(client: Client, sink: Output, name: NameArgument) -> None:
     """Create a named key for objects and buckets that use aws:kms."""
     key = client.change(client.keys.CreateNamedKey, client.keys_pb.CreateNamedKeyRequest(name=name))
-    sink.value(
+    sink.print_result(
         as_document(key), f"created key {name}\nnext: dwctl bucket set BUCKET --encryption on --named-key {name}"
     )
     _print_region_warnings(sink, key.region_warning)
@@ -96,7 +101,7 @@ def vault(
     )
     saved = client.change(client.keys.PutVaultKey, request, seconds=VAULT_SECONDS)
     warning = f"\nwarning: {saved.token_warning}" if saved.token_warning else ""
-    sink.value(as_document(saved), f"key {name} {action}; its objects need {saved.vault}{warning}")
+    sink.print_result(as_document(saved), f"key {name} {action}; its objects need {saved.vault}{warning}")
     _print_region_warnings(sink, saved.region_warning)
 
 
@@ -127,7 +132,7 @@ def defaults(
         encryption=encryption, compression=parse_compression(compression) if compression else None
     )
     reply = client.change(client.keys.SetDefaults, request)
-    sink.value(
+    sink.print_result(
         as_document(reply),
         f"new buckets: encryption {reply.encryption}, compression {compression_name(reply.compression)}",
     )
@@ -135,7 +140,7 @@ def defaults(
 
 def _set_enabled(client: Client, sink: Output, name: str, *, enabled: bool) -> None:
     key = client.change(client.keys.SetNamedKey, client.keys_pb.SetNamedKeyRequest(name=name, enabled=enabled))
-    sink.value(as_document(key), f"key {name} is {'enabled' if enabled else 'disabled'}")
+    sink.print_result(as_document(key), f"key {name} is {'enabled' if enabled else 'disabled'}")
     if key.warning:
         sink.note(key.warning)
     _print_region_warnings(sink, key.region_warning)

@@ -8,7 +8,7 @@ import typer
 
 from dwctl.output import Output
 from dwctl.session import Client, as_document
-from dwctl.tables import when
+from dwctl.tables import format_utc
 from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import parse_duration
 
@@ -41,7 +41,9 @@ def on(
         )
     request = client.topology_pb.SetMaintenanceRequest(nodes=node, zone=zone, seconds=seconds, reason=reason)
     reply = client.change(client.topology.SetMaintenance, request)
-    sink.value(as_document(reply), f"in maintenance until {when(reply.until_unix_ms)}: {', '.join(reply.nodes)}")
+    sink.print_result(
+        as_document(reply), f"in maintenance until {format_utc(reply.until_unix_ms)}: {', '.join(reply.nodes)}"
+    )
     target = f"zone {zone}" if zone else f"node {reply.nodes[0]}"
     sink.note(f"next, before shutting down: dwctl failover {target}")
 
@@ -51,4 +53,4 @@ def off(client: Client, sink: Output, node: NodesArgument = None, zone: ZoneOpti
     """End maintenance mode now. Data on nodes that are still down is rebuilt elsewhere."""
     request = client.topology_pb.SetMaintenanceRequest(nodes=node, zone=zone)
     reply = client.change(client.topology.SetMaintenance, request)
-    sink.value(as_document(reply), f"not in maintenance: {', '.join(reply.nodes)}")
+    sink.print_result(as_document(reply), f"not in maintenance: {', '.join(reply.nodes)}")

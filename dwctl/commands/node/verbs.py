@@ -11,7 +11,7 @@ from dwctl.commands.node import node_maintenance
 from dwctl.jobs import ForceLastJobFlags, JobFlags, run_job
 from dwctl.output import Output
 from dwctl.session import Client, as_document, cluster_status
-from dwctl.tables import Column, table, when
+from dwctl.tables import Column, format_utc, table
 from dwd.base.short_ids import resolve_id_prefix
 from dwd.base.units import format_bytes, format_duration, natural_sort_key
 
@@ -74,7 +74,7 @@ def show(client: Client, sink: Output, node: NodeArgument) -> None:
         "groups": [group.group for group in groups],
         "leads": [group.group for group in groups if group.leader == wanted],
     }
-    sink.value(document, "\n".join(_describe_node(shown, devices, groups)))
+    sink.print_result(document, "\n".join(_describe_node(shown, devices, groups)))
 
 
 @app.command(epilog="Example: dwctl node links")
@@ -106,7 +106,7 @@ def _describe_maintenance(node: admin_pb2.NodeInfo) -> str:
     if not node.maintenance_until_unix_ms:
         return ""
     reason = f": {node.maintenance_reason}" if node.maintenance_reason else ""
-    return f"in maintenance until {when(node.maintenance_until_unix_ms)}{reason}"
+    return f"in maintenance until {format_utc(node.maintenance_until_unix_ms)}{reason}"
 
 
 def _describe_node(
@@ -142,9 +142,9 @@ def join_token(
 ) -> None:
     """Create a join token for one new node. Run `dwd join TOKEN` on that node."""
     reply = client.change(client.stub.CreateJoinToken, client.pb.CreateJoinTokenRequest(minutes=minutes))
-    sink.value(as_document(reply), reply.token)
+    sink.print_result(as_document(reply), reply.token)
     sink.note(
-        f"valid for one node until {when(reply.expires_unix_ms)}\nnext, on the new node: dwd join TOKEN "
+        f"valid for one node until {format_utc(reply.expires_unix_ms)}\nnext, on the new node: dwd join TOKEN "
         "--config FILE, then dwd run --config FILE"
     )
 

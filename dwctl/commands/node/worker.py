@@ -101,4 +101,4 @@ def set_(
     reply = client.change(
         client.stub.SetWorker, client.pb.SetWorkerRequest(name=name, node=node, paused=pause, pace=pace)
     )
-    sink.value(as_document(reply), f"changed {name} on {counted(reply.changed, 'node')}")
+    sink.print_result(as_document(reply), f"changed {name} on {counted(reply.changed, 'node')}")

@@ -43,7 +43,7 @@ def explain(
         decision = client.ask(client.access.ExplainAccess, request)
     statement = f" ({decision.statement})" if decision.statement else ""
     text = f"{'allowed' if decision.allowed else 'denied'}: {decision.reason}{statement}"
-    sink.value(as_document(decision), text)
+    sink.print_result(as_document(decision), text)
     warn_of_absent_keys(sink, decision.absent_keys)
     if not decision.allowed:
         raise typer.Exit(Exit.FAILED)
@@ -61,7 +61,7 @@ def show(client: Client, sink: Output, bucket: Annotated[str, typer.Argument(hel
     ]
     if access.policy:
         lines += ["policy:", indent_json(access.policy)]
-    sink.value(as_document(access), "\n".join(lines))
+    sink.print_result(as_document(access), "\n".join(lines))
 
 
 @app.command("new-buckets", epilog="Example: dwctl access new-buckets classic")
@@ -83,7 +83,7 @@ def new_buckets(
     else:
         setting = client.ask(client.access.GetNewBuckets, client.access_pb.GetNewBucketsRequest())
     name = "classic" if setting.classic else "private"
-    sink.value({"new_buckets": name}, f"new buckets are {name}")
+    sink.print_result({"new_buckets": name}, f"new buckets are {name}")
 
 
 def _parse_condition(text: str) -> tuple[str, str]:

@@ -9,13 +9,13 @@ import typer
 from dwctl.cmdline.values import CompressionOption, compression_name, parse_compression
 from dwctl.commands.blocks.profile import CriticalityOption, TierOption, explanation_lines
 from dwctl.commands.cluster import bucket_survive
-from dwctl.commands.cluster.settings.changes import node_lines
+from dwctl.commands.cluster.settings.changes import describe_lagging_nodes
 from dwctl.commands.objects import bucket_rules, transfer
 from dwctl.jobs import PaceOption, WaitFirstJobFlags, drop_empty, run_job
 from dwctl.output import Output, chosen_output, confirm
-from dwctl.quotas import add_quota, fetch_bucket_quota, format_quota_usage
+from dwctl.quotas import add_quota_command, fetch_bucket_quota, format_quota_usage
 from dwctl.session import Client, YesFlag, as_document
-from dwctl.tables import Column, table, when
+from dwctl.tables import Column, format_utc, table
 from dwctl.views.redundancy import fetch_redundancy, redundancy_document, redundancy_lines
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.units import counted, format_bytes
@@ -72,7 +72,7 @@ def create(
     )
     bucket = client.change(client.stub.CreateBucket, request)
     _warn(bucket.region_warning)
-    sink.value(
+    sink.print_result(
         as_document(bucket),
         f"created bucket {bucket.name} (profile {_format_profile(bucket)}, owner {bucket.owner})\n"
         f"next: dwctl object put {bucket.name} KEY FILE",
@@ -92,7 +92,7 @@ def list_(client: Client, sink: Output) -> None:
         Column(name="created", rank=2),
     )
     rows = (
-        (b.name, b.owner, _format_profile(b), f"{b.objects:,}", format_bytes(b.bytes), when(b.created_unix_ms))
+        (b.name, b.owner, _format_profile(b), f"{b.objects:,}", format_bytes(b.bytes), format_utc(b.created_unix_ms))
         for b in buckets
     )
     sink.table(table("buckets", columns, rows), {"buckets": [as_document(b) for b in buckets]})
@@ -112,7 +112,7 @@ def show(client: Client, sink: Output, name: NameArgument) -> None:
     limit = fetch_bucket_quota(client, name)
     global_limit = fetch_bucket_quota(client, name, all_regions=True) if limit and limit.also_over_all_regions else None
     lines = [
-        f"bucket {bucket.name}, owned by {bucket.owner}, created {when(bucket.created_unix_ms)}",
+        f"bucket {bucket.name}, owned by {bucket.owner}, created {format_utc(bucket.created_unix_ms)}",
         f"{counted(bucket.objects, 'object', commas=True)}, {format_bytes(bucket.bytes)}",
         *_describe_quota("quota", limit),
         *_describe_quota("quota across all regions", global_limit),
@@ -130,7 +130,7 @@ def show(client: Client, sink: Output, name: NameArgument) -> None:
         "quota": None if limit is None else as_document(limit),
         "quota_all_regions": None if global_limit is None else as_document(global_limit),
     }
-    sink.value(document, "\n".join(lines))
+    sink.print_result(document, "\n".join(lines))
 
 
 @app.command("set", epilog="Example: dwctl bucket set photos --compression zstd:3")
@@ -176,10 +176,11 @@ def set_(
     if audit:
         change = client.settings_pb.SettingWish(name="audit.objects", value=audit, bucket=name)
         reply = client.change(client.settings.ChangeSettings, client.settings_pb.SettingsChangeRequest(wishes=[change]))
-        sink.value(as_document(reply), "\n".join((f"bucket {name}: audit {audit}", *node_lines(reply.pending))))
+        lines = (f"bucket {name}: audit {audit}", *describe_lagging_nodes(reply.pending))
+        sink.print_result(as_document(reply), "\n".join(lines))
         return
     if not sets_documents:
-        sink.value(*_set_storage_settings(client, name, compression, encryption, named_key))
+        sink.print_result(*_set_storage_settings(client, name, compression, encryption, named_key))
         return
     from dwctl.commands.objects.bucket_documents import build_documents, check_documents, set_documents
 
@@ -192,7 +193,7 @@ def set_(
     )
     set_documents(client, name, documents, allow_public=allow_public)
     changes = ", ".join(f"{kind} {'set' if document else 'removed'}" for kind, document in documents.items())
-    sink.value({**stored, "changed": list(documents)}, f"{text}\nbucket {name}: {changes}".lstrip())
+    sink.print_result({**stored, "changed": list(documents)}, f"{text}\nbucket {name}: {changes}".lstrip())
 
 
 def _fetch_storage_settings(client: Client, name: str) -> dict[str, Any]:
@@ -251,7 +252,7 @@ def set_profile(
     run_job(client, sink, "bucket.profile", arguments, flags)
 
 
-add_quota(
+add_quota_command(
     app,
     "bucket",
     about="Show or set a bucket's quota. Writes that exceed it fail with QuotaExceeded.",
@@ -274,7 +275,7 @@ def delete(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
     """Delete an empty bucket."""
     confirm(f"Delete bucket {name} with its policy and rules?", yes=yes, name=name)
     client.change(client.stub.DeleteBucket, client.pb.DeleteBucketRequest(name=name))
-    sink.value({"deleted": name}, f"deleted bucket {name}")
+    sink.print_result({"deleted": name}, f"deleted bucket {name}")
 
 
 def _warn(warning: str) -> None:

@@ -125,7 +125,7 @@ def judge(
     text = f"bucket {bucket} would accept this file"
     if not verdict.accepted:
         text = f"rejected by rule {verdict.broken.name}: {verdict.message}"
-    sink.value(as_document(verdict), text)
+    sink.print_result(as_document(verdict), text)
     if not verdict.accepted:
         raise typer.Exit(Exit.FAILED)
 

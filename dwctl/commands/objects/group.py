@@ -61,9 +61,9 @@ def delete(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
     """Delete a group. It must have no members."""
     confirm(f"Delete group {name}?", yes=yes, name=name)
     client.change(client.iam.DeleteIamGroup, client.iam_pb.IamName(name=name))
-    sink.value({"deleted": name}, f"deleted group {name}")
+    sink.print_result({"deleted": name}, f"deleted group {name}")
 
 
 def _print_group(sink: Output, group: iam_pb2.IamGroup) -> None:
     policies, users = (", ".join(names) or "none" for names in (group.policies, group.users))
-    sink.value(as_document(group), f"group {group.name}\n  policies  {policies}\n  members   {users}")
+    sink.print_result(as_document(group), f"group {group.name}\n  policies  {policies}\n  members   {users}")

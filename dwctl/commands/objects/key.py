@@ -11,7 +11,7 @@ from dwctl.credentials import now_unix_ms
 from dwctl.files import convert_file_errors
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
-from dwctl.tables import Column, table, when
+from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import InvalidArgument
 from dwd.base.instants import parse_time
 from dwd.base.user_files import read_secret
@@ -54,9 +54,9 @@ def create(
         request.policy = read_policy(policy_file)
     key = client.change(client.stub.CreateAccessKey, request)
     lines = [f"access key {key.id}"]
-    lines += [f"expires    {when(key.expires_unix_ms)}"] if key.expires_unix_ms else []
+    lines += [f"expires    {format_utc(key.expires_unix_ms)}"] if key.expires_unix_ms else []
     lines += [f"secret     {key.secret}", "Save the secret now: it is not shown again."] if key.secret else []
-    sink.value(as_document(key), "\n".join(lines))
+    sink.print_result(as_document(key), "\n".join(lines))
 
 
 @app.command("list", epilog="Example: dwctl key list")
@@ -84,12 +84,12 @@ def show(client: Client, sink: Output, key: IdArgument) -> None:
     info = client.ask(client.iam.GetAccessKey, client.iam_pb.GetAccessKeyRequest(id=key))
     lines = [
         f"key {info.id} of user {info.user}, {describe_key_state(info)}",
-        f"  created    {when(info.created_unix_ms)}",
+        f"  created    {format_utc(info.created_unix_ms)}",
         f"  expires    {_format_time(info.expires_unix_ms)}",
         f"  last used  {_format_time(info.last_used_unix_ms)}",
         *(["policy:", indent_json(info.policy)] if info.policy else []),
     ]
-    sink.value(as_document(info), "\n".join(lines))
+    sink.print_result(as_document(info), "\n".join(lines))
 
 
 def describe_key_state(key: admin_pb2.AccessKey) -> str:
@@ -99,12 +99,12 @@ def describe_key_state(key: admin_pb2.AccessKey) -> str:
 
 
 def _format_time(unix_ms: int) -> str:
-    return when(unix_ms) if unix_ms else "-"
+    return format_utc(unix_ms) if unix_ms else "-"
 
 
 def _set_enabled(client: Client, sink: Output, key: str, *, enabled: bool) -> None:
     updated = client.change(client.stub.SetAccessKey, client.pb.SetAccessKeyRequest(id=key, enabled=enabled))
-    sink.value(as_document(updated), f"key {key} is {'enabled' if enabled else 'disabled'}")
+    sink.print_result(as_document(updated), f"key {key} is {'enabled' if enabled else 'disabled'}")
 
 
 @app.command(epilog="Example: dwctl key enable DWAKEXAMPLE")
@@ -125,4 +125,4 @@ def delete(client: Client, sink: Output, key: IdArgument, yes: YesFlag = False) 
     """Permanently delete an access key."""
     confirm(f"Permanently delete access key {key}?", yes=yes, name=key)
     client.change(client.stub.DeleteAccessKey, client.pb.DeleteAccessKeyRequest(id=key))
-    sink.value({"deleted": key}, f"deleted key {key}")
+    sink.print_result({"deleted": key}, f"deleted key {key}")

@@ -8,7 +8,7 @@ import typer
 
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
-from dwctl.tables import Column, table, when
+from dwctl.tables import Column, format_utc, table
 from dwd.base.units import DAY_SECONDS, counted, format_bytes
 
 if TYPE_CHECKING:
@@ -42,16 +42,16 @@ def show(
             Column(name="due since", rank=1),
         )
         rows = (
-            (c.key, c.version or "-", format_bytes(c.size), _format_action(c), c.rule, when(c.due_unix_ms))
+            (c.key, c.version or "-", format_bytes(c.size), _format_action(c), c.rule, format_utc(c.due_unix_ms))
             for c in reply.coming
         )
-        title = f"objects due at {when(reply.next_unix_ms)}"
+        title = f"objects due at {format_utc(reply.next_unix_ms)}"
         sink.table(table(title, columns, rows), as_document(reply))
         more = ", more not shown" if reply.more else ""
         scanned = counted(reply.scanned, "scanned row", commas=True)
         sink.note(f"found {len(reply.coming)} in {scanned}{more}; nothing was changed")
         return
-    sink.value(as_document(reply), "\n".join(_describe_lifecycle(reply)))
+    sink.print_result(as_document(reply), "\n".join(_describe_lifecycle(reply)))
 
 
 @app.command("set-day", epilog="Example: dwctl lifecycle set-day 60 --yes")
@@ -68,7 +68,7 @@ def set_day(
         confirm(f"Expire objects in all buckets as if a day lasted {seconds} s?", yes=yes)
     _ = client.change(client.lifecycle.SetLifecycleDay, client.lifecycle_pb.SetLifecycleDayRequest(seconds=seconds))
     words = f"a lifecycle day is now {seconds} s" if seconds else "a lifecycle day is now 24 hours"
-    sink.value({"day_seconds": seconds or DAY_SECONDS}, words)
+    sink.print_result({"day_seconds": seconds or DAY_SECONDS}, words)
 
 
 def _format_action(upcoming: lifecycle_pb2.LifecycleComing) -> str:
@@ -83,10 +83,10 @@ def _describe_lifecycle(reply: lifecycle_pb2.ShowLifecycleReply) -> list[str]:
         if not scan.as_of_unix_ms:
             lines.append(f"shard {scan.group}: not scanned yet")
         elif scan.ended:
-            lines.append(f"shard {scan.group}: done as of {when(scan.as_of_unix_ms)}")
+            lines.append(f"shard {scan.group}: done as of {format_utc(scan.as_of_unix_ms)}")
         else:
             where = scan.key or "the start"
-            lines.append(f"shard {scan.group}: in progress since {when(scan.as_of_unix_ms)}, at {where}")
+            lines.append(f"shard {scan.group}: in progress since {format_utc(scan.as_of_unix_ms)}, at {where}")
     if reply.day_seconds != DAY_SECONDS:
         lines.append(f"a lifecycle day is {reply.day_seconds:g} s; see `dwctl lifecycle set-day`")
     return lines

@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 
 from dwctl.commands.objects.transfer import RateOption, RemoteOption
-from dwctl.invocation import current
+from dwctl.invocation import current_invocation
 from dwctl.jobs import DryRunFlag
 from dwctl.migration.buckets import BucketPlanner
 from dwctl.migration.identities import IdentityPlanner
@@ -21,7 +21,7 @@ from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag
 from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound, SafetyRefused
 from dwd.base.frozen import frozen
-from dwd.base.units import counted, first_few
+from dwd.base.units import counted, join_first_few
 
 app = typer.Typer(no_args_is_help=True)
 MIRROR_SECONDS = 10
@@ -101,24 +101,24 @@ def minio(
     plan.notes += [f"bucket {name} is no longer in MinIO; any copy of it stays here" for name in sorted(gone)]
     if unlisted := sorted(chosen.keys() - at_source - earlier):
         next_step = "check its address and key, or export again"
-        plan.omissions.append(f"the buckets {first_few(unlisted)}, which {remote} does not list; {next_step}")
+        plan.omissions.append(f"the buckets {join_first_few(unlisted)}, which {remote} does not list; {next_step}")
     plan.notes += [UNLISTED] if due else []
     if not options.bucket and (missing := sorted(at_source - chosen.keys())):
-        plan.omissions.append(f"the buckets {first_few(missing)}, which are not in the export; export again")
+        plan.omissions.append(f"the buckets {join_first_few(missing)}, which are not in the export; export again")
     next_step = "verify them, and end the mirrors" if options.finish else "and mirror them"
     lines = [*plan.lines(), f"copy all versions in {counted(len(due), 'bucket')} from {remote}, {next_step}"]
     summary = {
-        "additions": plan.additions(),
+        "additions": plan.count_additions(),
         "notes": plan.notes,
         "omissions": plan.omissions,
         "conflicts": plan.conflicts,
     }
-    if options.dry_run or current().dry_run:
-        sink.value({**summary, "buckets": {}}, "\n".join(lines))
+    if options.dry_run or current_invocation().dry_run:
+        sink.print_result({**summary, "buckets": {}}, "\n".join(lines))
         sink.note("dry run: nothing was changed")
         return
     for line in lines:
-        sink.for_question().note(line)
+        sink.for_prompt().note(line)
     _require_acceptable(plan, accepts_omissions=options.accept_omissions)
     confirm("migrate minio: continue?", yes=options.yes)
     for _, step in plan.steps:
@@ -129,29 +129,31 @@ def minio(
         else _copy_and_mirror(transfers, due)
     )
     results = [f"{bucket}: {result}" for bucket, result in transfers.results.items()]
-    sink.value({**summary, "buckets": transfers.results}, "\n".join([*results, advice]))
+    sink.print_result({**summary, "buckets": transfers.results}, "\n".join([*results, advice]))
 
 
 def _select_buckets(
     exported: Mapping[str, Mapping[str, str]], wanted: list[str] | None
 ) -> dict[str, Mapping[str, str]]:
     if missing := sorted(set(wanted or ()) - exported.keys()):
-        raise NotFound("migrate.bucket", f"the export has no bucket {first_few(missing)}", hint="check --bucket")
+        raise NotFound("migrate.bucket", f"the export has no bucket {join_first_few(missing)}", hint="check --bucket")
     return {name: files for name, files in exported.items() if not wanted or name in wanted}
 
 
 def _require_acceptable(plan: Plan, *, accepts_omissions: bool) -> None:
     if plan.conflicts:
-        raise Conflict("migrate.conflict", first_few(plan.conflicts), hint="resolve the conflicts, and run it again")
+        raise Conflict(
+            "migrate.conflict", join_first_few(plan.conflicts), hint="resolve the conflicts, and run it again"
+        )
     if plan.omissions and not accepts_omissions:
-        message = f"not everything can be carried: {first_few(plan.omissions)}"
+        message = f"not everything can be carried: {join_first_few(plan.omissions)}"
         raise SafetyRefused("migrate.omissions", message, hint="change that in MinIO, or pass --accept-omissions")
 
 
 def _copy_and_mirror(transfers: Transfers, buckets: list[str]) -> str:
     unmirrored = transfers.copy(buckets, MIRROR_SECONDS)
     _require_complete(transfers)
-    limit_note = f"only {MIRRORS_MAX} buckets are mirrored; repeat the command to update {first_few(unmirrored)}\n"
+    limit_note = f"only {MIRRORS_MAX} buckets are mirrored; repeat the command to update {join_first_few(unmirrored)}\n"
     return f"{limit_note if unmirrored else ''}next: stop writing to MinIO, and repeat the command with --finish"
 
 
@@ -164,13 +166,13 @@ def _finish_migration(
     _require_complete(transfers)
     left = sorted(at_source - finished - transfers.results.keys())
     done = f"{len(at_source) - len(left)} of {counted(len(at_source), 'bucket')} finished"
-    rest = f"; not yet: {first_few(left)}" if left else ""
+    rest = f"; not yet: {join_first_few(left)}" if left else ""
     return f"{done}{rest}\nwarning: {UNLISTED}\nnext: give their applications the address of this cluster"
 
 
 def _require_complete(transfers: Transfers) -> None:
     if failures := [f"{bucket}: {why}" for bucket, why in transfers.failures.items()]:
-        message = f"{counted(len(failures), 'bucket is', 'buckets are')} incomplete: {first_few(failures)}"
+        message = f"{counted(len(failures), 'bucket is', 'buckets are')} incomplete: {join_first_few(failures)}"
         raise DwError(
             "migrate.incomplete", message, hint="fix the cause and run it again; --force accepts versions that differ"
         )

@@ -15,7 +15,7 @@ from dwctl.commands.objects import object_copy, object_versions
 from dwctl.jobs import PaceOption, WaitFirstJobFlags, run_job
 from dwctl.output import Output, confirm, print_bytes
 from dwctl.session import Client, ContextOption, admin, as_document
-from dwctl.tables import Column, table, when
+from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import Corrupt, InvalidArgument, NotFound
 from dwd.base.escaping import escape_invisible
 from dwd.base.limits import CHUNK_BYTES
@@ -61,7 +61,7 @@ def put(
                     progress.advance(task, len(chunk))
 
         stored = client.change(client.stub.PutObject, stream_requests(), seconds=None)
-    sink.value(
+    sink.print_result(
         as_document(stored),
         f"stored {stored.bucket}/{escape_invisible(stored.key)}: {format_bytes(stored.size)}, etag {stored.etag}",
     )
@@ -98,7 +98,7 @@ def download(parts: Iterator[admin_pb2.GetObjectReply], bucket: str, key: str, f
         partial.replace(target)
     finally:
         partial.unlink(missing_ok=True)
-    sink.value({"bucket": bucket, "key": key, "file": file, "size": size}, f"wrote {file}: {format_bytes(size)}")
+    sink.print_result({"bucket": bucket, "key": key, "file": file, "size": size}, f"wrote {file}: {format_bytes(size)}")
 
 
 def _receive_chunks(
@@ -153,7 +153,7 @@ def list_(
         objects.extend(page.objects)
         prefixes.extend(page.prefixes)
         truncated, after = page.truncated, page.next_after
-    rows = [(format_bytes(o.size), when(o.modified_unix_ms), o.etag, o.key) for o in objects]
+    rows = [(format_bytes(o.size), format_utc(o.modified_unix_ms), o.etag, o.key) for o in objects]
     rows.extend(("-", "-", "-", p) for p in prefixes)
     columns = (Column(name="size", is_number=True), Column(name="modified", rank=1), Column(name="etag", rank=2), "key")
     sink.table(
@@ -178,7 +178,7 @@ def stat(client: Client, sink: Output, bucket: BucketArgument, key: KeyArgument)
         ("key", info.key),
         ("size", f"{format_bytes(info.size)} ({info.size})"),
         ("etag", info.etag),
-        ("modified", when(info.modified_unix_ms)),
+        ("modified", format_utc(info.modified_unix_ms)),
         ("content type", info.content_type),
         ("checksum", info.checksum or "-"),
         *((f"meta {name}", value) for name, value in sorted(info.metadata.items())),
@@ -201,7 +201,7 @@ def locate(
     request = client.placement_pb.LocateObjectRequest(bucket=bucket, key=key, version=version_id, offset=offset)
     location = client.ask(client.placement.LocateObject, request)
     if location.inline:
-        sink.value(
+        sink.print_result(
             as_document(location),
             f"{bucket}/{escape_invisible(key)} has no blocks: its data is stored inline in shard {location.shard}",
         )
@@ -238,7 +238,7 @@ def neighbours(
     request = client.pb.ListNeighboursRequest(bucket=bucket, key=key, block=block)
     reply = client.ask(client.stub.ListNeighbours, request)
     if not reply.block:
-        sink.value(
+        sink.print_result(
             as_document(reply),
             f"{block} is not a shared block" if block else f"{bucket}/{escape_invisible(key)} does not share a block",
         )
@@ -285,7 +285,9 @@ def delete(
     if flags.dry_run:
         with admin(context) as client:
             info = client.ask(client.stub.StatObject, client.pb.StatObjectRequest(bucket=bucket, key=key))
-        sink.value(as_document(info), f"would delete {bucket}/{escape_invisible(key)}: {format_bytes(info.size)}")
+        sink.print_result(
+            as_document(info), f"would delete {bucket}/{escape_invisible(key)}: {format_bytes(info.size)}"
+        )
         return
     confirm(f"Delete {bucket}/{escape_invisible(key)}?", yes=flags.yes, name=key, scripts_pass=True)
     with admin(context) as client:
@@ -296,7 +298,7 @@ def delete(
             f"object {key!r} not found in bucket {bucket!r}",
             hint=f"run `dwctl object list {bucket}` to list the keys",
         )
-    sink.value({"deleted": {"bucket": bucket, "key": key}}, f"deleted {bucket}/{escape_invisible(key)}")
+    sink.print_result({"deleted": {"bucket": bucket, "key": key}}, f"deleted {bucket}/{escape_invisible(key)}")
 
 
 app.command(epilog=object_copy.EXAMPLE)(object_copy.cp)

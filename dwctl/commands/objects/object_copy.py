@@ -215,4 +215,4 @@ def _print_summary(tally: CopyProgress, spec: CopySpec, seconds: float, sink: Ou
         "troubles": [{"path": path, "why": why} for path, why in tally.troubles],
         "seconds": round(seconds, 3),
     }
-    sink.value(document, "; ".join(parts))
+    sink.print_result(document, "; ".join(parts))

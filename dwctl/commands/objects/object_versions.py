@@ -8,7 +8,7 @@ import typer
 
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
-from dwctl.tables import Column, table, when
+from dwctl.tables import Column, format_utc, table
 from dwd.base.escaping import escape_invisible
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.base.quantities import parse_duration
@@ -60,7 +60,7 @@ def restore(
     )
     request = client.browsing_pb.RestoreObjectVersionRequest(bucket=bucket, key=key, version=version)
     restored = client.change(client.browsing.RestoreObjectVersion, request, seconds=RESTORE_SECONDS)
-    sink.value(
+    sink.print_result(
         as_document(restored), f"restored {bucket}/{escape_invisible(key)} as version {restored.version or 'null'}"
     )
     if yes:
@@ -85,8 +85,8 @@ def share(
         bucket=bucket, key=key, version=version_id, seconds=seconds, endpoint=endpoint
     )
     link = client.change(client.browsing.ShareObject, request)
-    sink.value(as_document(link), link.url)
-    sink.note(f"the link is valid until {when(link.expires_unix_ms)}, or until key {link.access_key} is disabled")
+    sink.print_result(as_document(link), link.url)
+    sink.note(f"the link is valid until {format_utc(link.expires_unix_ms)}, or until key {link.access_key} is disabled")
     if link.link_id:
         sink.note(f"to revoke it, run: dwctl object unshare {link.link_id}")
 
@@ -102,13 +102,13 @@ def unshare(
     """Revoke a shared link. The access key that signed it keeps working."""
     reply = client.change(client.browsing.UnshareObject, client.browsing_pb.UnshareObjectRequest(link_id=link_id))
     others = f"; run this in {', '.join(reply.other_regions)} too" if reply.other_regions else ""
-    sink.value(as_document(reply), f"this cluster now rejects any link with that ID{others}")
+    sink.print_result(as_document(reply), f"this cluster now rejects any link with that ID{others}")
 
 
 def _format_version_row(entry: pb.ObjectVersion) -> tuple[str, ...]:
     return (
         entry.version,
-        when(entry.modified_unix_ms),
+        format_utc(entry.modified_unix_ms),
         "deleted" if entry.marker else format_bytes(entry.size),
         entry.etag or "-",
     )

@@ -38,7 +38,7 @@ def set_(
         key_set=read_public_keys(jwks_file),
     )
     provider = client.change(client.iam.PutOidcProvider, request)
-    sink.value(
+    sink.print_result(
         as_document(provider), f"saved provider {name}\nnext: dwctl role create NAME --provider {name} --claim sub=…"
     )
 
@@ -67,7 +67,7 @@ def sign_on(
             request.client_secret = read_secret(secret_file)
     reply = client.change(client.iam.SetSignOn, request)
     enabled = f"operators can sign in through {name}\nregister this redirect URI: CONSOLE/ui/sign-in/oidc/{name}"
-    sink.value(as_document(reply), f"operators cannot sign in through {name}" if off else enabled)
+    sink.print_result(as_document(reply), f"operators cannot sign in through {name}" if off else enabled)
 
 
 @app.command("list", epilog="Example: dwctl oidc list")
@@ -86,7 +86,7 @@ def delete(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
     """Delete a provider. No role may trust it."""
     confirm(f"Delete provider {name}?", yes=yes, name=name)
     client.change(client.iam.DeleteOidcProvider, client.iam_pb.IamName(name=name))
-    sink.value({"deleted": name}, f"deleted provider {name}")
+    sink.print_result({"deleted": name}, f"deleted provider {name}")
 
 
 def read_public_keys(file: str | None) -> str:

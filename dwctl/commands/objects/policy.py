@@ -35,7 +35,7 @@ def set_(
     policy = client.change(
         client.iam.PutIamPolicy, client.iam_pb.PutIamPolicyRequest(name=name, document=read_policy(file))
     )
-    sink.value(as_document(policy), f"saved policy {name}, attached to {_describe_attachments(policy)}")
+    sink.print_result(as_document(policy), f"saved policy {name}, attached to {_describe_attachments(policy)}")
     warn_of_absent_keys(sink, policy.absent_keys)
 
 
@@ -53,7 +53,7 @@ def list_(client: Client, sink: Output) -> None:
 def show(client: Client, sink: Output, name: NameArgument) -> None:
     """Show a policy's document, and whom it is attached to."""
     policy = client.ask(client.iam.GetIamPolicy, client.iam_pb.IamName(name=name))
-    sink.value(
+    sink.print_result(
         as_document(policy),
         f"policy {name}, attached to {_describe_attachments(policy)}\n{indent_json(policy.document)}",
     )
@@ -71,7 +71,7 @@ def attach(
     """Attach a policy to users, groups or roles."""
     request = client.iam_pb.IamAttachment(name=name, users=user, groups=group, roles=role)
     policy = client.change(client.iam.AttachIamPolicy, request)
-    sink.value(as_document(policy), f"policy {name} is attached to {_describe_attachments(policy)}")
+    sink.print_result(as_document(policy), f"policy {name} is attached to {_describe_attachments(policy)}")
 
 
 @app.command(epilog="Example: dwctl policy detach readonly --user ann")
@@ -86,7 +86,7 @@ def detach(
     """Detach a policy from users, groups or roles."""
     request = client.iam_pb.IamAttachment(name=name, users=user, groups=group, roles=role)
     policy = client.change(client.iam.DetachIamPolicy, request)
-    sink.value(as_document(policy), f"policy {name} is attached to {_describe_attachments(policy)}")
+    sink.print_result(as_document(policy), f"policy {name} is attached to {_describe_attachments(policy)}")
 
 
 @app.command(epilog="Example: dwctl policy delete reports --yes")
@@ -94,7 +94,7 @@ def delete(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
     """Delete a policy. It must not be attached."""
     confirm(f"Delete policy {name}?", yes=yes, name=name)
     client.change(client.iam.DeleteIamPolicy, client.iam_pb.IamName(name=name))
-    sink.value({"deleted": name}, f"deleted policy {name}")
+    sink.print_result({"deleted": name}, f"deleted policy {name}")
 
 
 def read_policy(file: str) -> str:

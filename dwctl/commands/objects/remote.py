@@ -10,7 +10,7 @@ import typer
 from dwctl.output import Output, confirm
 from dwctl.remote_keys import find_keys
 from dwctl.session import Client, YesFlag, as_document
-from dwctl.tables import Column, table, when
+from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.user_files import read_keys
 
@@ -79,7 +79,7 @@ def add(
         session_token=keys.session_token if keys else "",
     )
     remote = client.change(client.remotes.SetRemote, request)
-    sink.value(
+    sink.print_result(
         as_document(remote),
         f"remote {remote.name}: {remote.endpoint or 'AWS'}, region {remote.region}, "
         f"keys {describe_remote_keys(remote)}\n"
@@ -107,7 +107,7 @@ def list_(client: Client, sink: Output) -> None:
             r.region,
             describe_remote_keys(r),
             describe_remote_features(r),
-            when(r.changed_unix_ms),
+            format_utc(r.changed_unix_ms),
             r.changed_by,
         )
         for r in remotes
@@ -120,7 +120,7 @@ def remove(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
     """Remove a remote S3 server and its credentials. Fails while a job uses it."""
     confirm(f"Remove remote {name} and its credentials?", yes=yes, name=name)
     _ = client.change(client.remotes.RemoveRemote, client.remotes_pb.RemoveRemoteRequest(name=name))
-    sink.value({"removed": name}, f"removed remote {name}")
+    sink.print_result({"removed": name}, f"removed remote {name}")
 
 
 def read_authority(path: Path | None) -> bytes:

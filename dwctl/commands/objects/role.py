@@ -111,7 +111,7 @@ def revoke_sessions(client: Client, sink: Output, name: NameArgument, yes: YesFl
     """Revoke all sessions of a role. Whoever may assume it can get a new one."""
     confirm(f"Revoke all sessions of role {name}?", yes=yes)
     role = client.change(client.iam.SetIamRole, client.iam_pb.SetIamRoleRequest(name=name, revoke_sessions=True))
-    sink.value(as_document(role), f"revoked all sessions of role {name}")
+    sink.print_result(as_document(role), f"revoked all sessions of role {name}")
 
 
 @app.command(epilog="Example: dwctl role delete etl --yes")
@@ -119,7 +119,7 @@ def delete(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
     """Delete a role, which ends its sessions."""
     confirm(f"Delete role {name}?", yes=yes, name=name)
     client.change(client.iam.DeleteIamRole, client.iam_pb.IamName(name=name))
-    sink.value({"deleted": name}, f"deleted role {name}")
+    sink.print_result({"deleted": name}, f"deleted role {name}")
 
 
 def _parse_seconds(duration: str) -> int:
@@ -143,4 +143,4 @@ def _print_role(sink: Output, role: iam_pb2.IamRole) -> None:
         f"  assumed by  {_describe_principals(role)}",
         f"  sessions    up to {format_duration(role.seconds_max)}",
     )
-    sink.value(as_document(role), "\n".join(lines))
+    sink.print_result(as_document(role), "\n".join(lines))

@@ -9,7 +9,7 @@ import typer
 from dwctl.jobs import DryRunFlag, JobOptions, WaitFirstJobFlags, drop_empty, run_job
 from dwctl.output import Output
 from dwctl.session import Client, YesFlag, as_document
-from dwctl.tables import Column, table, when
+from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import parse_duration
 from dwd.base.units import format_bytes, format_duration
@@ -112,7 +112,7 @@ def mirrors(client: Client, sink: Output) -> None:
             f"{m.objects:,}",
             format_bytes(m.bytes),
             f"{m.troubles:,}",
-            when(m.next_unix_ms) if m.next_unix_ms else "now",
+            format_utc(m.next_unix_ms) if m.next_unix_ms else "now",
         )
         for m in entries
     )

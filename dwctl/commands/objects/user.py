@@ -8,9 +8,9 @@ import typer
 
 from dwctl.commands.objects.key import describe_key_state
 from dwctl.output import Output, confirm
-from dwctl.quotas import add_quota
+from dwctl.quotas import add_quota_command
 from dwctl.session import Client, YesFlag, as_document
-from dwctl.tables import Column, table, when
+from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import NotFound
 
 app = typer.Typer(no_args_is_help=True)
@@ -29,7 +29,7 @@ def create(
     """Create a user. Add access keys with `dwctl key create`."""
     request = client.pb.CreateUserRequest(name=name, admin=administrator, no_new_buckets=not create_buckets)
     user = client.change(client.stub.CreateUser, request)
-    sink.value(as_document(user), f"created user {user.name}\nnext: dwctl key create {user.name}")
+    sink.print_result(as_document(user), f"created user {user.name}\nnext: dwctl key create {user.name}")
 
 
 @app.command("list", epilog="Example: dwctl user list")
@@ -41,7 +41,7 @@ def list_(client: Client, sink: Output) -> None:
             u.name,
             "yes" if u.admin else "no",
             "yes" if u.enabled else "no",
-            when(u.created_unix_ms),
+            format_utc(u.created_unix_ms),
             ", ".join(k.id + f" ({describe_key_state(k)})".removesuffix(" (enabled)") for k in u.keys) or "-",
         )
         for u in users
@@ -50,7 +50,7 @@ def list_(client: Client, sink: Output) -> None:
     sink.table(table("users", columns, rows), {"users": [as_document(u) for u in users]})
 
 
-add_quota(
+add_quota_command(
     app,
     "user",
     about="Show or set the combined quota for a user's buckets.",
@@ -68,16 +68,16 @@ def show(client: Client, sink: Output, name: NameArgument) -> None:
     buckets = client.ask(client.stub.ListBuckets, client.pb.ListBucketsRequest()).buckets
     owned = [bucket.name for bucket in buckets if bucket.owner == name]
     title = "administrator" if user.admin else "user"
-    lines = [f"{title} {name}, {'enabled' if user.enabled else 'disabled'}, created {when(user.created_unix_ms)}"]
+    lines = [f"{title} {name}, {'enabled' if user.enabled else 'disabled'}, created {format_utc(user.created_unix_ms)}"]
     lines += [
-        f"key       {key.id}  {describe_key_state(key)}  created {when(key.created_unix_ms)}" for key in user.keys
+        f"key       {key.id}  {describe_key_state(key)}  created {format_utc(key.created_unix_ms)}" for key in user.keys
     ]
     linked = {"policies": user.policies, "groups": user.groups, "roles": user.roles}
     lines += [f"{kind:<10}{', '.join(names)}" for kind, names in linked.items() if names]
     lines += ["creates buckets only where a policy allows it"] * user.no_new_buckets
     lines += ["may assume a placeholder role, as in MinIO"] * user.minio_compatible
     lines.append(f"buckets   {', '.join(owned) or 'none'}")
-    sink.value({**as_document(user), "buckets": owned}, "\n".join(lines))
+    sink.print_result({**as_document(user), "buckets": owned}, "\n".join(lines))
 
 
 @app.command("set", epilog="Example: dwctl user set ann --no-create-buckets")
@@ -101,12 +101,12 @@ def set_(
     user = client.change(client.stub.SetUser, request)
     role = ", and may assume a placeholder role" * user.minio_compatible
     where = "only where a policy allows it" if user.no_new_buckets else "unless a policy denies it"
-    sink.value(as_document(user), f"user {name} may create buckets {where}{role}")
+    sink.print_result(as_document(user), f"user {name} may create buckets {where}{role}")
 
 
 def _set_enabled(client: Client, sink: Output, name: str, *, enabled: bool) -> None:
     user = client.change(client.stub.SetUser, client.pb.SetUserRequest(name=name, enabled=enabled))
-    sink.value(as_document(user), f"user {name} is {'enabled' if enabled else 'disabled'}")
+    sink.print_result(as_document(user), f"user {name} is {'enabled' if enabled else 'disabled'}")
 
 
 @app.command(epilog="Example: dwctl user enable ann")
@@ -127,4 +127,4 @@ def delete(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
     """Delete a user and their access keys. The user must not own any buckets."""
     confirm(f"Delete user {name} and all their access keys?", yes=yes, name=name)
     client.change(client.stub.DeleteUser, client.pb.DeleteUserRequest(name=name))
-    sink.value({"deleted": name}, f"deleted user {name}")
+    sink.print_result({"deleted": name}, f"deleted user {name}")

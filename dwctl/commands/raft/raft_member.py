@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.commands.raft.raft_status import fetch_raft_status
-from dwctl.invocation import current
+from dwctl.invocation import current_invocation
 from dwctl.output import Output, confirm
 from dwctl.session import Client, GroupArgument, YesFlag, as_document
 from dwctl.tables import table
@@ -54,7 +54,7 @@ def list_(client: Client, sink: Output, group: GroupArgument) -> None:
     """List a group's members and their roles."""
     status = fetch_raft_status(client, [group])
     (shown,) = status.groups
-    sink.table(raft_page.members(status), as_document(shown))
+    sink.table(raft_page.members_table(status), as_document(shown))
     if shown.doing and not sink.as_json:
         sink.note(f"in progress: {shown.doing}")
 
@@ -137,7 +137,7 @@ def _change_members(
     if flags.wait and change.wanted:  # a group without a leader reports no target members
         _follow_change(client, change, sink)
     summary = f"group {group}: membership is {'pinned' if change.membership == 'pinned' else 'automatic'}"
-    sink.value(as_document(change), summary + ("" if flags.wait else "; see `dwctl raft status`"))
+    sink.print_result(as_document(change), summary + ("" if flags.wait else "; see `dwctl raft status`"))
     for remark in () if shows_plan else change.remarks:
         sink.note(remark)
 
@@ -180,9 +180,9 @@ def _wait_for_members(client: Client, change: consensus_pb2.ChangeMembersReply, 
     Raises OutcomeUnknown on timeout, and Conflict if another request changes the membership.
     """
     wanted = {member.node: member.role for member in change.wanted}
-    deadline = current().deadline(WAIT_SECONDS)
+    deadline = current_invocation().deadline(WAIT_SECONDS)
     accepted = False
-    with sink.steps() as step:
+    with sink.report_steps() as step:
         while True:
             (group,) = fetch_raft_status(client, [change.group]).groups
             actual = {member.node: member.role for member in group.members}

@@ -55,7 +55,7 @@ def transfer(
     else:
         previous = names.get(reply.previous, reply.previous)
         text = f"transferred leadership of group {group} from {previous} to {leader} in {reply.seconds * 1000:.0f} ms"
-    sink.value(as_document(reply), text)
+    sink.print_result(as_document(reply), text)
 
 
 @app.command(epilog="Example: dwctl raft compact 0 --node n2")

@@ -12,7 +12,7 @@ from dwctl.commands.regions.region_health import health
 from dwctl.jobs import ForcibleJobFlags, drop_empty, run_job
 from dwctl.output import Output
 from dwctl.session import Client, RegionArgument, as_document
-from dwctl.tables import Column, table, when
+from dwctl.tables import Column, format_utc, table
 from dwd.base.exits import Exit
 from dwd.base.units import format_duration
 
@@ -82,7 +82,7 @@ def readiness(
         lines += f"{finding.severity}: {finding.problem}", f"  in {finding.run_in}: {finding.command}"
     if report.not_compared:
         lines.append(f"neither replicated nor compared: {'; '.join(report.not_compared)}")
-    sink.value(as_document(report), "\n".join(lines))
+    sink.print_result(as_document(report), "\n".join(lines))
     if check and not report.ready:
         raise typer.Exit(Exit.FAILED)
 
@@ -126,7 +126,7 @@ def auto(
     state = f"on, after {format_duration(setting.after_seconds)} without a response" if setting.after_seconds else "off"
     if setting.held_seconds:
         state += f", but held back for {format_duration(setting.held_seconds)} by the limit of one an hour"
-    sink.value(as_document(setting), f"automatic failover is {state}")
+    sink.print_result(as_document(setting), f"automatic failover is {state}")
     if after_seconds and not sink.as_json:
         sink.note("next: dwctl failover readiness")
 
@@ -159,7 +159,7 @@ def undrain(
     following = f"\nnext, to move its clients back: dwctl failover back {name}" if info.clients_go_to else ""
     if info.state == "fenced":
         following = ", and reopens once it has exchanged all other changes"
-    sink.value(as_document(info), f"region {name} is {info.state}{following}")
+    sink.print_result(as_document(info), f"region {name} is {info.state}{following}")
 
 
 def remove(client: Client, sink: Output, flags: ForcibleJobFlags, name: RegionArgument) -> None:
@@ -173,7 +173,7 @@ def _format_failover_row(record: failover_pb2.FailoverInfo) -> tuple[str, ...]:
     known, bound = record.HasField("rpo_seconds") and not no_estimate, "at least " if record.at_least else ""
     remark = " (returned)" if record.returned_unix_ms else ", not yet known" if record.at_least else ""
     return (
-        *(when(record.began_unix_ms), record.manner, record.source, record.target or "-", record.outcome),
+        *(format_utc(record.began_unix_ms), record.manner, record.source, record.target or "-", record.outcome),
         format_duration(record.rto_seconds) if record.HasField("rto_seconds") else "-",
         bound + format_duration(record.rpo_seconds) if known else "-",
         "not yet known" if no_estimate else f"{bound}{record.changes_at_risk if known else '-'}{remark}",

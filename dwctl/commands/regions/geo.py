@@ -118,7 +118,7 @@ def retry(
     done = client.change(
         client.geo.RetryDeadLetters, client.geo_pb.RetryDeadLettersRequest(which=selection, force=force)
     )
-    sink.value(as_document(done), f"dead letters being retried: {done.retried}\nnext: dwctl geo status")
+    sink.print_result(as_document(done), f"dead letters being retried: {done.retried}\nnext: dwctl geo status")
 
 
 @app.command(epilog="Example: dwctl geo verify photos --region us")

@@ -78,7 +78,7 @@ def bucket(
             relearn_without=relearn_without,
         )
         info = client.change(service.SetBucketRegions, request)
-    sink.value(as_document(info), _describe_settings(info))
+    sink.print_result(as_document(info), _describe_settings(info))
     if set(info.regions) != before:
         sink.note("listings may miss earlier writes until the lag of this bucket is zero in every region")
     if info.consistency == Consistency.QUORUM and info.quorum == len(info.regions) > 1:

@@ -13,7 +13,7 @@ import typer
 from dwctl.commands.objects.object_ import BucketArgument, KeyArgument, download
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
-from dwctl.tables import Column, table, when
+from dwctl.tables import Column, format_utc, table
 from dwd.base.conflict_keys import original_key
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
 from dwd.base.escaping import escape_invisible, quote_for_shell
@@ -112,7 +112,7 @@ def show(client: Client, sink: Output, bucket: BucketArgument, key: KeyArgument,
         lines += [f"{sign} {name}: {side.metadata[name]}" for sign, _, side in sides if name in side.metadata]
     compared = difflib.ndiff(_format_preview(conflict.current), _format_preview(conflict.loser))
     lines += ["", "first bytes:", *(line for line in compared if not line.startswith("?"))]
-    sink.value(as_document(conflict), "\n".join(map(escape_invisible, lines)))
+    sink.print_result(as_document(conflict), "\n".join(map(escape_invisible, lines)))
     selector = f"{bucket} {quote_for_shell(key)} --id {conflict.id} --seen {conflict.seen}"
     sink.note(
         f"next: dwctl geo conflict resolve {selector} --keep SIDE, where SIDE is `current`, `loser`, `both` or `merged`"
@@ -231,7 +231,7 @@ def log(client: Client, sink: Output, bucket: BucketArgument) -> None:
     """List recent conflict decisions made in this region, and who made them."""
     request = client.conflicts_pb.ListConflictDecisionsRequest(bucket=bucket)
     reply = client.ask(client.conflicts.ListConflictDecisions, request)
-    rows = ((when(d.decided_unix_ms), d.who, d.key, d.id, _format_outcome(d)) for d in reply.decisions)
+    rows = ((format_utc(d.decided_unix_ms), d.who, d.key, d.id, _format_outcome(d)) for d in reply.decisions)
     columns = ("when", "who", "key", Column(name="id", rank=1), "decision")
     sink.table(table("decisions", columns, rows), as_document(reply))
 
@@ -262,7 +262,7 @@ def strategy(
         if setting.arbiter
         else "no active region can apply the strategy"
     )
-    sink.value(as_document(setting), f"{bucket}: {setting.strategy}: {meaning}; {arbiter}")
+    sink.print_result(as_document(setting), f"{bucket}: {setting.strategy}: {meaning}; {arbiter}")
     if name in {Strategy.MERGE, Strategy.KEEP_ALL}:
         sink.note("a conflicting version is kept even if a client deletes it in a disconnected or lagging region")
     elif name is Strategy.MANUAL:
@@ -341,11 +341,13 @@ def _list_conflicts(client: Client, bucket: str, prefix: str, region: str) -> It
 
 def _format_side(side: pb.ConflictSide) -> str:
     size = "deleted" if side.deleted else format_bytes(side.size)
-    return f"{side.region}, {when(side.written_unix_ms)}, {size}" if side.region else size
+    return f"{side.region}, {format_utc(side.written_unix_ms)}, {size}" if side.region else size
 
 
 def _format_outlook(conflict: pb.ConflictInfo) -> str:
-    return f"{conflict.outlook} {when(conflict.expires_unix_ms)}" if conflict.expires_unix_ms else conflict.outlook
+    return (
+        f"{conflict.outlook} {format_utc(conflict.expires_unix_ms)}" if conflict.expires_unix_ms else conflict.outlook
+    )
 
 
 def _format_outcome(outcome: pb.ConflictOutcome) -> str:

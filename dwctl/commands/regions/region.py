@@ -14,7 +14,7 @@ from dwctl.output import Output, confirm
 from dwctl.plans import PLAN_SECONDS
 from dwctl.remote_keys import read_option_secret
 from dwctl.session import Client, ContextOption, RegionArgument, YesFlag, admin, as_document
-from dwctl.tables import Column, table, when
+from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.units import format_duration
 
@@ -48,7 +48,7 @@ def init(
     confirm(f"Create a new federation with this cluster as region {name}? This cannot be undone.", yes=yes)
     request = client.regions_pb.InitRegionRequest(name=name, endpoints=endpoints, priority=priority, untried=untried)
     region = client.change(client.regions.InitRegion, request)
-    sink.value(as_document(region), f"{_summarize_region(region)}\nnext: dwctl region invite NAME")
+    sink.print_result(as_document(region), f"{_summarize_region(region)}\nnext: dwctl region invite NAME")
     _warn_of_ignored_endpoints(sink, region, endpoints)
 
 
@@ -69,9 +69,10 @@ def invite(
     """
     request = client.regions_pb.InviteRegionRequest(name=name, witness=witness, priority=priority, minutes=minutes)
     invitation = client.change(client.regions.InviteRegion, request)
-    sink.value(as_document(invitation), invitation.token)
+    sink.print_result(as_document(invitation), invitation.token)
     sink.note(
-        f"valid until {when(invitation.expires_unix_ms)}; next, on the new cluster: dwctl region join --token-file FILE"
+        f"valid until {format_utc(invitation.expires_unix_ms)}; "
+        "next, on the new cluster: dwctl region join --token-file FILE"
     )
 
 
@@ -109,7 +110,7 @@ def join(
                 print_job_result(ended, sink)
             region.seeding = False
     advice = f"\nnext: dwctl job watch {region.job}" if region.seeding else ""
-    sink.value(as_document(region), f"{_summarize_region(region)}{advice}")
+    sink.print_result(as_document(region), f"{_summarize_region(region)}{advice}")
 
 
 @app.command(epilog="Example: dwctl region seed --dry-run --context us")
@@ -134,7 +135,9 @@ def secede(client: Client, sink: Output, yes: YesFlag = False) -> None:
         yes=yes,
     )
     region = client.change(client.regions.SecedeRegion, client.regions_pb.SecedeRegionRequest())
-    sink.value(as_document(region), f"{_summarize_region(region)}\nnext, to see whose keys work here: dwctl user list")
+    sink.print_result(
+        as_document(region), f"{_summarize_region(region)}\nnext, to see whose keys work here: dwctl user list"
+    )
 
 
 @app.command(epilog="Example: dwctl region believe 9f2c41d07be35a68c1d4e0b7a2f96c53")
@@ -154,7 +157,7 @@ def believe(
     confirm("If the witness is compromised, this gives it access to all keys and objects. Trust it?", yes=yes)
     request = client.regions_pb.BelieveRosterRequest(fingerprint=fingerprint)
     reply = client.change(client.regions.BelieveRoster, request)
-    sink.value(as_document(reply), "\n".join(map(_summarize_region, reply.regions)))
+    sink.print_result(as_document(reply), "\n".join(map(_summarize_region, reply.regions)))
 
 
 @app.command("list", epilog="Example: dwctl region list --json")
@@ -206,7 +209,7 @@ def show(sink: Output, name: RegionArgument, context: ContextOption = None) -> N
         "responds": _describe_reachability(region),
     }
     lines = (f"  {fact:<12} {value}" for fact, value in facts.items())
-    sink.value(as_document(region), "\n".join((_summarize_region(region), *lines)))
+    sink.print_result(as_document(region), "\n".join((_summarize_region(region), *lines)))
 
 
 @app.command("set", epilog="Example: dwctl region set us --priority 10 --label coast=east")
@@ -231,7 +234,7 @@ def set_(
         name=name, endpoints=endpoints, priority=priority, labels=labels, s3_url=s3_url
     )
     region = client.change(client.regions.SetRegion, request)
-    sink.value(as_document(region), _summarize_region(region))
+    sink.print_result(as_document(region), _summarize_region(region))
 
 
 @app.command(epilog="Example: dwctl region pause us --yes")
@@ -262,7 +265,7 @@ def accounts(client: Client, sink: Output) -> None:
         ),
         *(f"bucket {b.bucket} of region {b.made_in}: {b.reason}" for b in reply.buckets),
     ]
-    sink.value(as_document(reply), "\n".join(lines) or "no other region shares accounts with this one")
+    sink.print_result(as_document(reply), "\n".join(lines) or "no other region shares accounts with this one")
 
 
 @app.command("merge-bucket", epilog="Example: dwctl region merge-bucket daily")
@@ -290,20 +293,20 @@ def merge_bucket(
     lines.append("this region's policy and lifecycle rules will apply to them, and a former owner's notifications stop")
     lines.append("a key that was written or deleted in both buckets becomes a conflict, and the later change wins")
     if dry_run:
-        sink.value(as_document(plan), "\n".join(lines))
+        sink.print_result(as_document(plan), "\n".join(lines))
         return
     for line in lines:
         sink.note(line)
     confirm(f"Merge the buckets named {bucket}? This cannot be undone.", yes=yes)
     reply = client.change(client.regions.MergeBucket, request(bucket=bucket))
-    sink.value(
+    sink.print_result(
         as_document(reply), f"merged the buckets named {bucket}; track object replication with `dwctl geo lag {bucket}`"
     )
 
 
 def _set_paused(client: Client, sink: Output, name: str, *, paused: bool) -> None:
     region = client.change(client.regions.SetRegion, client.regions_pb.SetRegionRequest(name=name, paused=paused))
-    sink.value(as_document(region), _summarize_region(region))
+    sink.print_result(as_document(region), _summarize_region(region))
 
 
 def _warn_of_ignored_endpoints(sink: Output, region: regions_pb2.RegionInfo, endpoints: list[str] | None) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from dwd.api.admin.context import AdminContext
 from dwd.base.ids import CONTROL_GROUP
-from dwd.base.validation.fields import Refusal, TextField, declare
+from dwd.base.validation.fields import Refusal, TextField, register_field
 from dwd.base.validation.rules import length_rule, pattern_rule
 from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.commands import ChangeIam, CreateAccessKey
@@ -16,7 +16,7 @@ from dwd.objects.access.document import read_policy
 from dwd.objects.access.policy import EXTENDED_VERSION
 from dwd.runtime.turns import run_in_steps
 
-_NAME = declare(
+_NAME = register_field(
     TextField(
         name="iam.name",
         about="The name of a policy, a group, a role or an OIDC provider.",
@@ -31,7 +31,7 @@ _NAME = declare(
 )
 
 
-def require_active(context: AdminContext) -> None:
+def require_iam_support(context: AdminContext) -> None:
     """Raises Conflict meta.version_needed unless the cluster's active version supports IAM."""
     if context.meta.version(CONTROL_GROUP) < VERSION:
         raise version_needed_error("managing policies, roles and the limits of keys", VERSION)
@@ -39,7 +39,7 @@ def require_active(context: AdminContext) -> None:
 
 async def commit_iam_edits(context: AdminContext, *edits: IamEdit, key: CreateAccessKey | None = None) -> None:
     """Commits IAM edits and waits until the local replica shows them. Raises the errors of ChangeIam."""
-    require_active(context)
+    require_iam_support(context)
     await context.meta.control(ChangeIam(edits=edits, key=key), deadline=context.deadline())
     await context.meta.refresh_view(deadline=context.deadline())
 
@@ -47,7 +47,7 @@ async def commit_iam_edits(context: AdminContext, *edits: IamEdit, key: CreateAc
 async def read_entity(context: AdminContext, kind: Entity, name: str) -> Attributes:
     """Returns an entity's attributes, including every acknowledged change. Raises NotFound iam.not_found."""
     await context.meta.refresh_view(deadline=context.deadline())
-    if not (attributes := context.meta.view.iam(kind, name)):
+    if not (attributes := context.meta.view.iam_attributes(kind, name)):
         raise not_found_error(kind, name)
     return attributes
 
@@ -58,10 +58,10 @@ def build_create_edit(context: AdminContext, kind: Entity, name: str, attributes
     return build_edit(kind, name, {CREATED: str(context.clock.unix_ms()), **attributes}, Verb.CREATE)
 
 
-async def put(context: AdminContext, kind: Entity, name: str, attributes: Attributes) -> None:
+async def put_entity(context: AdminContext, kind: Entity, name: str, attributes: Attributes) -> None:
     """Creates the entity, or sets these attributes if it exists."""
     await context.meta.refresh_view(deadline=context.deadline())
-    exists = context.meta.view.iam(kind, name)
+    exists = context.meta.view.iam_attributes(kind, name)
     await commit_iam_edits(
         context, build_edit(kind, name, attributes) if exists else build_create_edit(context, kind, name, attributes)
     )

@@ -15,7 +15,7 @@ from dwd.api.admin.join_request import JoiningNode
 from dwd.base.errors import InvalidArgument, Unavailable, VersionRefused
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, hex_id
-from dwd.base.releases import PREVIOUS_SERIES, THIS_SERIES, series_at
+from dwd.base.releases import PREVIOUS_SERIES, THIS_SERIES, series_for_active_version
 from dwd.meta.core.control.commands import AddNode, CreateJoinToken, UseJoinToken
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness, NodeAddresses
@@ -64,7 +64,7 @@ async def create_token(context: AdminContext, *, minutes: int) -> NewToken:
     return NewToken(token=token, token_id=token_id, expires_unix_ms=expires)
 
 
-async def join(context: AdminContext, token_id: str, joining: JoiningNode) -> JoinGrant:
+async def admit_node(context: AdminContext, token_id: str, joining: JoiningNode) -> JoinGrant:
     """Admits a node. The same node may retry with the same token.
 
     Raises InvalidArgument, PermissionDenied, AlreadyExists, or VersionRefused if its release is incompatible.
@@ -105,18 +105,21 @@ def _require_version(context: AdminContext, node: JoiningNode) -> None:
                 f"a group in this cluster has active version {active}, but the joining node supports only "
                 f"versions up to {node.version_newest}"
             ),
-            hint=f"the cluster is finalized at dwd {series_at(active).name}; install that release, then join again",
+            hint=(
+                f"the cluster is finalized at dwd {series_for_active_version(active).name}; "
+                "install that release, then join again"
+            ),
         )
     if node.version_newest > THIS_SERIES.version > active:
         raise VersionRefused(
             "release.skipped",
             (
-                f"the cluster is finalized at dwd {series_at(active).name}, and the joining node is newer than "
-                f"{THIS_SERIES.name}"
+                f"the cluster is finalized at dwd {series_for_active_version(active).name}, "
+                f"and the joining node is newer than {THIS_SERIES.name}"
             ),
             hint=f"join with dwd {THIS_SERIES.name}, or run `dwctl upgrade finalize` first",
         )
-    if (joining := series_at(node.version_newest)).version < PREVIOUS_SERIES.version:
+    if (joining := series_for_active_version(node.version_newest)).version < PREVIOUS_SERIES.version:
         raise VersionRefused(
             "release.skipped",
             f"dwd {joining.name} is not compatible with dwd {THIS_SERIES.name}, which this cluster runs",

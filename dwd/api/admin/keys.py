@@ -9,7 +9,7 @@ from dwd.api.admin.points import SYSTEM_BUCKETS
 from dwd.api.admin.settings.changes import change, parse_edit
 from dwd.base import subjects
 from dwd.base.errors import AlreadyExists, InvalidArgument, NotFound
-from dwd.base.units import first_few
+from dwd.base.units import join_first_few
 from dwd.base.work import collect
 from dwd.meta import events
 from dwd.meta.core.control.commands import CreateNamedKey, SetNamedKeyState
@@ -66,7 +66,7 @@ async def replicate_named_key(context: AdminContext, name: str) -> str:
     return "\n".join(await deliver_key(context.meta, context.regions.links, name, deadline=deadline))
 
 
-async def set_named_key(context: AdminContext, name: str, *, enabled: bool) -> NamedKeyRow:
+async def set_named_key_enabled(context: AdminContext, name: str, *, enabled: bool) -> NamedKeyRow:
     """Enables or disables a named key. Raises NotFound."""
     status = Standing.ENABLED if enabled else Standing.DISABLED
     await context.meta.control(SetNamedKeyState(name=name, standing=status), deadline=context.deadline())
@@ -93,7 +93,7 @@ async def warn_of_locked_objects(context: AdminContext, name: str) -> str:
     if not buckets:
         return ""
     warning = (
-        f"objects under legal hold or retention in {first_few(buckets)} may need this key; they are kept, but "
+        f"objects under legal hold or retention in {join_first_few(buckets)} may need this key; they are kept, but "
         f"cannot be read until you run `dwctl keyring enable {name}`"
     )
     event = RecordEvent(

@@ -79,7 +79,7 @@ async def plan(context: AdminContext, what_if: WhatIf) -> Planned:
     return await _assess_and_stage(context, before, after)
 
 
-async def revert(context: AdminContext, epoch: LayoutEpoch, *, dry_run: bool = False) -> Planned:
+async def plan_revert(context: AdminContext, epoch: LayoutEpoch, *, dry_run: bool = False) -> Planned:
     """Plans a return to an older layout under a new epoch, and stages it unless `dry_run`.
 
     Epoch 0 selects the previous layout. Raises NotFound, or SafetyRefused if some of its devices are gone.
@@ -96,7 +96,7 @@ async def revert(context: AdminContext, epoch: LayoutEpoch, *, dry_run: bool = F
     older = decode_layout(row.layout)
     present = set(layout_devices(list(context.topology.devices().values())))
     _require_present(older.devices, {device.device for device in present})
-    if AUTOMATIC_LAYOUT.of(topology) and set(older.devices) != present:
+    if AUTOMATIC_LAYOUT.effective_value(topology) and set(older.devices) != present:
         raise SafetyRefused(
             "layout.automatic_on",
             "automatic layout is on, so the cluster would replace that layout immediately",
@@ -153,7 +153,9 @@ def get_current_layout(context: AdminContext) -> Layout | None:
 def choose_display_profile(context: AdminContext, name: str, layout: Layout) -> Profile:
     """Returns the profile for which a layout is displayed: the named profile, or else the cluster's default."""
     topology = context.meta.view.topology()
-    return choose_for_layout(Policy(profile=name or DEFAULT_PROFILE.of(topology)), layout, topology).profile
+    return choose_for_layout(
+        Policy(profile=name or DEFAULT_PROFILE.effective_value(topology)), layout, topology
+    ).profile
 
 
 async def count_blocks_by_epoch(context: AdminContext) -> tuple[dict[LayoutEpoch, int], bool]:
@@ -198,7 +200,7 @@ async def _assess_and_stage(context: AdminContext, before: Layout | None, after:
 
 async def _assess_change(context: AdminContext, before: Layout | None, after: Layout, *, what_if: bool) -> Planned:
     settings = context.meta.view.topology()
-    default = make_empty_load(Policy(profile=DEFAULT_PROFILE.of(settings)), before or after, settings)
+    default = make_empty_load(Policy(profile=DEFAULT_PROFILE.effective_value(settings)), before or after, settings)
     stored = await read_loads(context.meta, before or after, deadline=context.deadline())
     loads = predict_conversions((*stored, default), after)
     data_bytes = Counter[Profile]()
@@ -231,7 +233,7 @@ def _compute_risks(movement: Movement) -> tuple[tuple[str, ...], tuple[str, ...]
     This runs off the event loop, so it also precomputes the figures of `movement` that the reply needs.
     """
     _ = movement.devices, movement.least_bytes, movement.moved_bytes
-    return risk.warnings(movement), risk.list_refusal_reasons(movement)
+    return risk.list_layout_warnings(movement), risk.list_refusal_reasons(movement)
 
 
 def _warn_if_moving(context: AdminContext) -> tuple[str, ...]:

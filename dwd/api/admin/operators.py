@@ -72,7 +72,7 @@ async def add_operator(
     signed = _sign_certificate(context, name, request, context.operator_life)
     known = await context.meta.read(ListOperators(), deadline=context.deadline())
     old = next((row for row in known.operators if row.name == name), None)
-    expired = old is not None and state_of(old, context.clock.unix_ms()) == "expired"
+    expired = old is not None and get_operator_state(old, context.clock.unix_ms()) == "expired"
     if old is not None and old.standing is Standing.ENABLED and old.key in {b"", signed.peer.key}:
         scopes.require_unchanged(context.meta.view, old, buckets)
     elif old is None or old.key != signed.peer.key:
@@ -159,14 +159,14 @@ async def find_operator(context: AdminContext, name: str) -> OperatorRow:
     )
 
 
-def state_of(row: OperatorRow, now_ms: int) -> str:
+def get_operator_state(row: OperatorRow, now_ms: int) -> str:
     """Returns "active", "expired" or "revoked"."""
     if row.standing is not Standing.ENABLED:
         return "revoked"
     return "expired" if 0 < row.expires_unix_ms <= now_ms else "active"
 
 
-def alarm_of_operator(row: OperatorRow, now_ms: int) -> Alarm:
+def get_operator_expiry_alarm(row: OperatorRow, now_ms: int) -> Alarm:
     """Returns the alarm level for the expiry of an enabled operator's certificate."""
     if not row.expires_unix_ms or row.standing is not Standing.ENABLED:
         return Alarm.NONE
@@ -177,7 +177,7 @@ def list_operator_warnings(rows: Iterable[OperatorRow], now_ms: int) -> list[str
     """Returns a warning for each operator whose certificate expires soon or has recently expired."""
     lines = []
     for row in rows:
-        if alarm_of_operator(row, now_ms) is Alarm.NONE:
+        if get_operator_expiry_alarm(row, now_ms) is Alarm.NONE:
             continue
         seconds_left = (row.expires_unix_ms - now_ms) / 1000
         if seconds_left > 0:

@@ -7,7 +7,7 @@ from dwd.base.errors import InvalidArgument, NotFound, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.policy import AUTO, CRITICALITIES, TIERS, Criticality, Policy, Tier
 from dwd.base.settings.declaration import TIER
-from dwd.blocks.placement.core.choice import Choice, choose
+from dwd.blocks.placement.core.choice import Choice, choose_profile
 from dwd.blocks.placement.core.domains import Domains, build_even_domains
 from dwd.blocks.placement.core.profiles import ALIASES, parse_profile
 from dwd.blocks.placement.policies import layout_domains
@@ -46,18 +46,18 @@ class Explanation:
     domains: Domains
 
 
-def domains(context: AdminContext) -> Domains:
+def get_failure_domains(context: AdminContext) -> Domains:
     """Returns the cluster's failure domains. Raises Unavailable while there is no layout."""
     return layout_domains(context.topology.layout())
 
 
 def tier(context: AdminContext) -> Tier:
     """Returns the cluster's service tier."""
-    return TIER.of(context.meta.view.topology())
+    return TIER.effective_value(context.meta.view.topology())
 
 
 def default_profile(context: AdminContext) -> str:
-    return DEFAULT_PROFILE.of(context.meta.view.topology())
+    return DEFAULT_PROFILE.effective_value(context.meta.view.topology())
 
 
 async def explain(
@@ -88,19 +88,22 @@ async def explain(
         )
     elif what:
         policy = Policy(profile=what, tier=asked.tier, criticality=asked.criticality)
-    failure_domains = imagined or domains(context)
+    failure_domains = imagined or get_failure_domains(context)
     return Explanation(
-        bucket=bucket, policy=policy, choice=choose(policy, failure_domains, tier(context)), domains=failure_domains
+        bucket=bucket,
+        policy=policy,
+        choice=choose_profile(policy, failure_domains, tier(context)),
+        domains=failure_domains,
     )
 
 
 def resolve_scheme(context: AdminContext, policy: Policy) -> str:
     """Returns the scheme that the policy currently selects, or "" while there is no layout."""
     try:
-        failure_domains = domains(context)
+        failure_domains = get_failure_domains(context)
     except Unavailable:
         return ""
-    chosen = choose(policy, failure_domains, tier(context))
+    chosen = choose_profile(policy, failure_domains, tier(context))
     return (chosen.meanwhile or chosen.profile).scheme
 
 

@@ -10,7 +10,7 @@ import structlog
 
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.points import REMOTE_CHECKS
-from dwd.api.admin.storage_classes import check_unused, forget_tiers
+from dwd.api.admin.storage_classes import forget_tiers, require_unused_tiers
 from dwd.api.admin.version_wait import propose
 from dwd.base.errors import DwError, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
@@ -19,7 +19,7 @@ from dwd.meta.core.control.queries import ListRemotes
 from dwd.meta.core.control.rows import KeySource, RemoteRow
 from dwd.net.http.tls import client_context
 from dwd.net.keys.remote_keys import encrypt_remote_keys
-from dwd.objects.s3client.core.address import AWS_REGION, check_endpoint
+from dwd.objects.s3client.core.address import AWS_REGION, normalize_endpoint
 from dwd.objects.s3client.core.requests import Request
 from dwd.objects.transfer.remote_features import feature_settings
 
@@ -67,13 +67,13 @@ async def set_remote(context: AdminContext, spec: RemoteSpec, *, by: str) -> Rem
     Raises Conflict meta.remote_in_use if the endpoint would change while the old server still stores blocks.
     """
     check_remote(spec)
-    spec = replace(spec, endpoint=check_endpoint(spec.endpoint) if spec.endpoint else "")
+    spec = replace(spec, endpoint=normalize_endpoint(spec.endpoint) if spec.endpoint else "")
     existing = next((row for row in await list_remotes(context) if row.name == spec.name), None)
     if existing is not None and not spec.endpoint:
         spec = _merge_with_existing(spec, existing)
     elif existing is not None and spec.endpoint != existing.endpoint:
         await require_unused_by_features(context, spec.name)
-        _ = await check_unused(context, spec.name)
+        _ = await require_unused_tiers(context, spec.name)
     sealed = b""
     if spec.source is KeySource.STORED:
         ring = context.keyring()
@@ -130,7 +130,7 @@ async def fetch_policy(context: AdminContext, name: str, bucket: str) -> str:
 async def remove_remote(context: AdminContext, name: str, *, by: str) -> None:
     """Removes an unused remote and its settings. Raises NotFound, Conflict meta.remote_in_use or Busy."""
     await require_unused_by_features(context, name)
-    remote_tiers = await check_unused(context, name)
+    remote_tiers = await require_unused_tiers(context, name)
     await propose(context, RemoveRemote(name=name), deadline=context.deadline())
     await forget_tiers(context, remote_tiers)
     for setting in feature_settings(context.meta.view.topology(), name):

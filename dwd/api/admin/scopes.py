@@ -66,7 +66,7 @@ def scope_of_caller(view: ControlView, request: Request) -> tuple[str, ...]:
     return scope_of(view, name, bytes.fromhex(request.certificate)) if kind == PeerKind.OPERATOR.value else ()
 
 
-def covers(scope: Sequence[str], bucket: str) -> bool:
+def is_bucket_in_scope(scope: Sequence[str], bucket: str) -> bool:
     return not scope or any(
         bucket.startswith(pattern[:-1]) if pattern.endswith("*") else bucket == pattern for pattern in scope
     )
@@ -82,14 +82,14 @@ def require_scope(view: ControlView, request: Request) -> None:
         on_bucket = request.target in _JOBS
     else:
         on_bucket = request.effect not in {Effect.ADMIN, Effect.INSPECT}
-    if not (on_bucket and request.bucket and covers(scope, request.bucket)):
+    if not (on_bucket and request.bucket and is_bucket_in_scope(scope, request.bucket)):
         raise _make_scope_error(request.who.partition("/")[2], scope)
 
 
-def covers_job(scope: Sequence[str], job: JobRow) -> bool:
+def is_job_in_scope(scope: Sequence[str], job: JobRow) -> bool:
     """Returns whether an operator with this scope could have started the job, and so may look at it."""
     bucket = next((argument.value for argument in job.arguments if argument.name == "bucket"), "")
-    return not scope or (job.kind in _JOBS and covers(scope, bucket))
+    return not scope or (job.kind in _JOBS and is_bucket_in_scope(scope, bucket))
 
 
 def require_job_in_scope(view: ControlView, peer: Peer, job: JobRow) -> None:
@@ -97,7 +97,7 @@ def require_job_in_scope(view: ControlView, peer: Peer, job: JobRow) -> None:
 
     Call it once the job is looked up, because the middleware sees only the job's name.
     """
-    if not covers_job(scope := scope_of(view, peer.name, peer.key), job):
+    if not is_job_in_scope(scope := scope_of(view, peer.name, peer.key), job):
         raise _make_scope_error(peer.name, scope)
 
 

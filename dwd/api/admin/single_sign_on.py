@@ -12,7 +12,7 @@ import structlog
 
 from dwd.api.admin import iam
 from dwd.api.admin.context import AdminContext
-from dwd.api.admin.tokens import ROLES, list_tokens, revoke_token, state_of
+from dwd.api.admin.tokens import ROLES, get_token_state, list_tokens, revoke_token
 from dwd.api.admin.version_wait import propose
 from dwd.base.errors import InvalidArgument, NotFound, PermissionDenied
 from dwd.base.frozen import frozen
@@ -64,7 +64,7 @@ class SingleSignOn:
         """Returns the providers that operators can sign in with, according to the local replica."""
         view, usable = self._context.meta.view, {}
         for record in self._records.read_local(view) if view.topology_or_none() is not None else ():
-            attributes, settings = view.iam(Entity.PROVIDER, record.name), record.value
+            attributes, settings = view.iam_attributes(Entity.PROVIDER, record.name), record.value
             if attributes.get(ISSUER) == settings.issuer and not attributes.get(KEYS):
                 authority = attributes.get(AUTHORITY, "")
                 provider = Provider(issuer=settings.issuer, audiences=(settings.client_id,), authority=authority)
@@ -147,7 +147,7 @@ class SingleSignOn:
 
     async def _list_active_tokens(self) -> list[ApiTokenRow]:
         now_ms = self._context.clock.unix_ms()
-        return [row for row in await list_tokens(self._context) if state_of(row, now_ms) == "active"]
+        return [row for row in await list_tokens(self._context) if get_token_state(row, now_ms) == "active"]
 
 
 def list_missing_claims(claims: Claims, rules: tuple[str, ...]) -> list[str]:

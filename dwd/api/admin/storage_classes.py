@@ -11,7 +11,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, stamp_ms
 from dwd.base.policy import Policy
 from dwd.base.units import counted
-from dwd.blocks.placement.core.choice import Choice, choose
+from dwd.blocks.placement.core.choice import Choice, choose_profile
 from dwd.blocks.placement.core.classes import STANDARD, STORAGE_CLASSES, check_class
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier, parse_remote_tier
 from dwd.blocks.placement.policies import class_policy, class_remote_tier
@@ -41,16 +41,16 @@ class ClassView:
 
 def storage_classes(context: AdminContext) -> tuple[ClassView, ...]:
     """Describes all storage classes. Raises Unavailable while there is no layout."""
-    topology, domains = context.meta.view.topology(), profiles.domains(context)
+    topology, domains = context.meta.view.topology(), profiles.get_failure_domains(context)
     bucket = Policy(profile=profiles.default_profile(context))
     return tuple(
         ClassView(
             name=name,
             profile=""
             if name == STANDARD or class_remote_tier(name, topology)
-            else CLASS_PLACES[name].of(topology) or "",
+            else CLASS_PLACES[name].effective_value(topology) or "",
             depot=topology.setting(class_remote_tier(name, topology)),
-            choice=choose(class_policy(name, bucket, topology), domains, profiles.tier(context)),
+            choice=choose_profile(class_policy(name, bucket, topology), domains, profiles.tier(context)),
         )
         for name in STORAGE_CLASSES
     )
@@ -82,7 +82,7 @@ async def set_remote_tier(context: AdminContext, name: str, text: str, *, by: st
     await change(context, [parse_edit(CLASS_PLACES[name], remote_tier.scheme)], by=by)
 
 
-async def check_unused(context: AdminContext, remote: str) -> tuple[str, ...]:
+async def require_unused_tiers(context: AdminContext, remote: str) -> tuple[str, ...]:
     """Checks that no tier on the remote is in use, and returns those tiers.
 
     Raises Conflict meta.remote_in_use, or Busy if a tier was used so recently that blocks may be in transit.

@@ -105,7 +105,7 @@ async def revoke_token(context: AdminContext, token: str, *, by: str) -> ApiToke
     return await find_token(context, token)
 
 
-def state_of(row: ApiTokenRow, now_ms: int) -> str:
+def get_token_state(row: ApiTokenRow, now_ms: int) -> str:
     """Returns "active", "expired" or "revoked"."""
     if row.standing is not Standing.ENABLED:
         return "revoked"

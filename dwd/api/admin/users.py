@@ -12,7 +12,7 @@ from dwd.base.errors import AlreadyExists, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.units import format_time
-from dwd.base.validation.fields import Refusal, TextField, declare
+from dwd.base.validation.fields import Refusal, TextField, register_field
 from dwd.base.validation.names import NAME_CHARACTERS_MAX
 from dwd.base.validation.rules import length_rule, pattern_rule
 from dwd.meta.core.command_versions import version_needed_error
@@ -43,7 +43,7 @@ from dwd.net.keys.api_tokens import PREFIX as TOKEN_PREFIX
 from dwd.objects.iam.sessions import SESSION_PREFIX
 
 PAGE = 1_000
-USER_NAME = declare(
+USER_NAME = register_field(
     TextField(
         name="user.name",
         about="The name of an S3 user. It can be an email address.",
@@ -56,7 +56,7 @@ USER_NAME = declare(
         refusal=Refusal(code="user.bad_name"),
     )
 )
-_KEY_ID = declare(
+_KEY_ID = register_field(
     TextField(
         name="key.id",
         about="The id of an access key that is given, and not generated.",
@@ -84,7 +84,7 @@ async def create_user(context: AdminContext, name: str, *, admin: bool, no_new_b
     """Creates an S3 user. Raises InvalidArgument or AlreadyExists."""
     USER_NAME.check(name)
     if no_new_buckets:
-        require_limitable(context, admin=admin)
+        require_restrictable_user(context, admin=admin)
     await context.meta.control(CreateUser(name=name, admin=admin), deadline=context.deadline())
     return await set_user(context, name, enabled=None, no_new_buckets=no_new_buckets or None)
 
@@ -101,7 +101,7 @@ async def set_user(
     if minio_compatible is not None and context.meta.version(CONTROL_GROUP) < MINIO_USER_VERSION:
         raise version_needed_error("MinIO compatibility", MINIO_USER_VERSION)
     if no_new_buckets is not None:
-        require_limitable(context, admin=no_new_buckets and (await read_user(context, name)).user.admin)
+        require_restrictable_user(context, admin=no_new_buckets and (await read_user(context, name)).user.admin)
         await iam.commit_iam_edits(
             context, build_edit(Entity.USER, name, {NO_NEW_BUCKETS: YES if no_new_buckets else ""})
         )
@@ -115,12 +115,12 @@ async def set_user(
     return await read_user(context, name)
 
 
-def require_limitable(context: AdminContext, *, admin: bool) -> None:
+def require_restrictable_user(context: AdminContext, *, admin: bool) -> None:
     """Checks that a user can be barred from creating buckets.
 
     Raises Conflict if the cluster's active version lacks IAM, and InvalidArgument if the user is an administrator.
     """
-    iam.require_active(context)
+    iam.require_iam_support(context)
     if admin:
         hint = "attach a policy that denies s3:CreateBucket instead"
         raise InvalidArgument("user.admin", "an administrator may create buckets", hint=hint)
@@ -167,7 +167,7 @@ async def create_access_key(
         raise InvalidArgument("user.bad_name", f"the user {user} belongs to the cluster", hint="name another user")
     if given is not None:
         check_given_key(given)
-        await require_new_to_regions(context, given.id)
+        await require_unused_key_id(context, given.id)
     if expires_unix_ms and expires_unix_ms <= context.clock.unix_ms():
         message = f"the key would have expired at {format_time(max(expires_unix_ms, 0))}"
         raise InvalidArgument("key.expired", message, hint="choose a time in the future")
@@ -189,7 +189,7 @@ def check_given_key(key: AccessKey) -> None:
         raise InvalidArgument("key.bad_secret", message, hint="pass both an id and a secret, or neither")
 
 
-async def require_new_to_regions(context: AdminContext, access_key: str) -> None:
+async def require_unused_key_id(context: AdminContext, access_key: str) -> None:
     """Raises AlreadyExists if the federation has used this key ID before.
 
     Reusing an ID is unsafe. A region on an older release may have missed the deletion of the old key. It would then
@@ -213,7 +213,7 @@ async def set_access_key(context: AdminContext, access_key: str, *, enabled: boo
     return answer.key
 
 
-async def has_secret(context: AdminContext, access_key: str, secret: str) -> bool:
+async def matches_key_secret(context: AdminContext, access_key: str, secret: str) -> bool:
     """Returns whether `secret` is the key's secret.
 
     Raises NotFound, or AlreadyExists for a deleted key whose id cannot be reused.
@@ -221,7 +221,7 @@ async def has_secret(context: AdminContext, access_key: str, secret: str) -> boo
     try:
         row = await set_access_key(context, access_key, enabled=None)
     except NotFound:
-        await require_new_to_regions(context, access_key)
+        await require_unused_key_id(context, access_key)
         raise
     stored = decrypt_secret(context.keyring().for_purpose(PURPOSE), access_key, row.sealed_secret)
     return secrets.compare_digest(stored.encode(), secret.encode())

@@ -17,13 +17,13 @@ from dwd.base.manual import help_command
 from dwd.base.step_titles import step_title
 from dwd.base.units import (
     counted,
-    first_few,
     floor_percent,
     format_bytes,
     format_duration,
     format_instant,
     format_time,
     format_time_left,
+    join_first_few,
 )
 from dwd.meta.core.control.iam.entities import STS_USER
 
@@ -147,7 +147,7 @@ FILTERS: dict[str, Callable[..., Any]] = {
     "day": lambda unix_ms: format_time(unix_ms).partition(" ")[0],
     "duration": _allow_unknown(format_duration),
     "fill_tone": fill_tone,
-    "first_few": first_few,
+    "first_few": join_first_few,
     "json_rows": json_rows,
     "left": _allow_unknown(format_time_left),
     "marked": render_markdown,

@@ -72,7 +72,7 @@ class OidcClient:
             raise _make_refusal("the ID token belongs to another sign-in")
         return claims
 
-    async def begin_device(self, through: SignOnProvider, verifier: str) -> Mapping[str, Any]:
+    async def begin_device_flow(self, through: SignOnProvider, verifier: str) -> Mapping[str, Any]:
         """Returns the provider's device authorization response."""
         url = await self._find_endpoint(through, "device_authorization_endpoint")
         status, answer = await self._post(through, url, self._build_parameters(through, verifier))
@@ -82,7 +82,7 @@ class OidcClient:
             raise _make_provider_error(through, f"it refused the device flow: {_describe_error(through, answer)}")
         return answer
 
-    async def poll_device(self, through: SignOnProvider, verifier: str, device_code: str) -> oidc.Claims | str:
+    async def poll_device_flow(self, through: SignOnProvider, verifier: str, device_code: str) -> oidc.Claims | str:
         """Polls the device flow. Returns the claims, or one of WAITING until the user has signed in."""
         tokens = await self._fetch_tokens(through, verifier, {"grant_type": DEVICE_GRANT, "device_code": device_code})
         return error if (error := str(tokens.get("error"))) in WAITING else await self._verify_claims(through, tokens)
@@ -148,7 +148,11 @@ class OidcClient:
         cached, now = self._discovered, self._clock.monotonic()
         if cached is None or cached[0] != through.provider or now - cached[1] > DISCOVERY_SECONDS:
             try:
-                cached = self._discovered = through.provider, now, await oidc.discover(through.provider)
+                cached = self._discovered = (
+                    through.provider,
+                    now,
+                    await oidc.fetch_provider_configuration(through.provider),
+                )
             except Unavailable as error:
                 raise _make_provider_error(through, str(error.fields["why"])) from None
         return cached[2]

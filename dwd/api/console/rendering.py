@@ -71,7 +71,7 @@ class Renderer:
         return f"{STATIC}{name}?v={self.files[name].version}"
 
 
-def folders(name: str) -> list[Path]:
+def list_asset_directories(name: str) -> list[Path]:
     """Returns the directories called `name`, such as "static", of the console and of each feature that adds pages."""
     specs = (find_spec(extension.reference.partition(":")[0]) for extension in CONSOLE_PAGES.registered)
     return [HERE / name, *(Path(spec.origin).with_name(name) for spec in specs if spec and spec.origin)]
@@ -87,4 +87,4 @@ def _escape_invisible(value: object) -> object:
 
 
 def _read_files(name: str) -> dict[str, bytes]:
-    return {path: content for folder in folders(name) for path, content in read_folder(folder).items()}
+    return {path: content for folder in list_asset_directories(name) for path, content in read_folder(folder).items()}

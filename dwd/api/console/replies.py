@@ -6,7 +6,7 @@ import json
 from collections.abc import Mapping
 
 from dwd.api.console.page import Arguments
-from dwd.api.rest.core.problems import problem_headers, problem_of
+from dwd.api.rest.core.problems import build_problem_document, problem_headers
 from dwd.api.rest.mounts import MountRequest
 from dwd.api.s3.core.head import parse_query
 from dwd.api.s3.exchange import Reply
@@ -33,7 +33,7 @@ def json_reply(document: Mapping[str, object]) -> Reply:
 
 def build_error_reply(incoming: MountRequest, error: DwError, body: str, media_type: str = HTML) -> Reply:
     incoming.record.error = error.code
-    problem = problem_of(error, incoming.record.request_id, for_operator=True)
+    problem = build_problem_document(error, incoming.record.request_id, for_operator=True)
     headers = {**problem_headers(problem), "Content-Type": media_type}
     return Reply(status=problem["status"], headers=headers, body=body.encode(errors="replace"))
 

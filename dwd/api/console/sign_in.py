@@ -79,17 +79,19 @@ class SignIn:
         row, _ = await sign_on.sign_in(selected, claims)
         return bearer_of(row), row.name
 
-    async def begin_device(self, provider: str, address: str) -> dict[str, Any]:
+    async def begin_device_flow(self, provider: str, address: str) -> dict[str, Any]:
         """Starts the OIDC device flow. Returns the code and URL for dwctl to show, and a `handle` for polling."""
         selected, verifier = self._require_sign_on(address).provider(provider), secrets.token_urlsafe(VERIFIER_BYTES)
-        answer = await self._client.begin_device(selected, verifier)
+        answer = await self._client.begin_device_flow(selected, verifier)
         shown = ("user_code", "verification_uri", "verification_uri_complete", "interval", "expires_in")
         own = {"provider": selected.name, "handle": f"{verifier}.{answer['device_code']}"}
         return {name: answer[name] for name in shown if name in answer} | own
 
-    async def poll_device(self, provider: str, handle: str, address: str) -> Claims | str:
+    async def poll_device_flow(self, provider: str, handle: str, address: str) -> Claims | str:
         verifier, _, device_code = handle.partition(".")
-        return await self._client.poll_device(self._require_sign_on(address).provider(provider), verifier, device_code)
+        return await self._client.poll_device_flow(
+            self._require_sign_on(address).provider(provider), verifier, device_code
+        )
 
     async def issue_token(self, provider: str, claims: Claims) -> tuple[ApiTokenRow, str]:
         sign_on = self._require_sign_on()
@@ -108,7 +110,7 @@ class SignIn:
             raise Busy("console.attempts", "too many sign-in attempts", hint=hint, retry_after_seconds=wait)
 
 
-def destination_of(cookie: str) -> str:
+def parse_return_url(cookie: str) -> str:
     """Reads from the OIDC sign-in cookie the URL to return to after signing in."""
     return unquote(cookie.partition(".")[2])
 

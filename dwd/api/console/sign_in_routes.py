@@ -21,7 +21,7 @@ from dwd.api.console.options import ROOT, SIGN_IN
 from dwd.api.console.page import Arguments
 from dwd.api.console.replies import build_error_reply, html_reply, json_reply, read_form
 from dwd.api.console.sessions import Session, Sessions
-from dwd.api.console.sign_in import SignIn, destination_of
+from dwd.api.console.sign_in import SignIn, parse_return_url
 from dwd.api.rest.authentication import bearer_of
 from dwd.api.rest.mounts import MountRequest
 from dwd.api.s3.exchange import Reply
@@ -80,7 +80,9 @@ class SignInRoutes:
             sent = browsers.cookies(head.headers, name)
             cookie = sent[0] if len(sent) == 1 else ""
             authenticate = partial(self._sign_in.finish_code_flow, provider, redirect_uri, cookie, head.query, address)
-            return await self._start_session(incoming, authenticate, _sanitize_redirect(destination_of(cookie)), before)
+            return await self._start_session(
+                incoming, authenticate, _sanitize_redirect(parse_return_url(cookie)), before
+            )
         go_to = _sanitize_redirect(head.query.get("next", ""))
         try:
             url, cookie = await self._sign_in.begin_code_flow(provider, redirect_uri, go_to, address)
@@ -96,9 +98,9 @@ class SignInRoutes:
             hint = "set [listen] tokens in the node's configuration file, and restart the node"
             raise Conflict("sign_on.no_listener", "this node does not accept tokens from dwctl", hint=hint)
         if not form["handle"]:
-            return json_reply(await self._sign_in.begin_device(provider, address))
+            return json_reply(await self._sign_in.begin_device_flow(provider, address))
         try:
-            claims = await self._sign_in.poll_device(provider, form["handle"], address)
+            claims = await self._sign_in.poll_device_flow(provider, form["handle"], address)
         except DwError as error:
             self._context.middleware.refuse(incoming.request.create_sibling("SignIn", Effect.SIGN_IN), error)
             raise

@@ -37,7 +37,7 @@ from dwd.api.console.replies import (
 from dwd.api.console.rpc.api import Api
 from dwd.api.console.sessions import SIGN_IN_AGAIN, SIGNED_OUT, Session, Sessions
 from dwd.api.console.sign_in_routes import SignInRoutes
-from dwd.api.rest.core.problems import problem_of
+from dwd.api.rest.core.problems import build_problem_document
 from dwd.api.rest.core.routing import Route, Template
 from dwd.api.rest.mounts import MountRequest
 from dwd.api.s3.core.head import parse_query
@@ -253,7 +253,7 @@ class Site:
             if trusted and session is not None
             else None
         )
-        title = problem_of(error, "", for_operator=True)["title"]
+        title = build_problem_document(error, "", for_operator=True)["title"]
         return build_error_reply(incoming, error, await self._frame.error(error, title, viewer))
 
 

@@ -118,7 +118,7 @@ class ExtensionPoint(Generic[T]):
         """Imports and returns the registered extensions whose `when` condition holds. Raises Unavailable."""
         return [await lazy.load(extension.reference) for extension in self.registered if extension.when(context)]
 
-    def all(self) -> list[T]:
+    def load_all(self) -> list[T]:
         """Loads every contribution, on the calling thread. Raises Unavailable."""
         return [lazy.load_now(extension.reference) for extension in self.registered]
 

@@ -60,7 +60,7 @@ def method_descriptor(method: str) -> Any:
     return service_descriptor(service).methods_by_name[name]
 
 
-def require_method(role: Role, method: str) -> None:
+def require_may_call(role: Role, method: str) -> None:
     """Raises PermissionDenied unless an operator with this role may call the method."""
     roles = METHODS[method].roles
     if role not in roles:

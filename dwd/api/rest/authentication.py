@@ -60,7 +60,7 @@ class ControlTokens:
         return row, user
 
     async def rights_of(self, user: str) -> Rights | None:
-        return await self._policies.build_user_rights(self._view.iam(Entity.USER, user))
+        return await self._policies.build_user_rights(self._view.iam_attributes(Entity.USER, user))
 
 
 class Authenticator:

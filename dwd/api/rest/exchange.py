@@ -21,7 +21,7 @@ from dwd.api.s3.exchange import Reply
 from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument, InvariantViolation, PermissionDenied
 from dwd.base.frozen import frozen
-from dwd.base.validation.fields import Refusal, TextField, declare
+from dwd.base.validation.fields import Refusal, TextField, register_field
 from dwd.base.validation.json_read import Json, read_json
 from dwd.base.validation.rules import UTF8, length_rule
 from dwd.net.middleware.chain import Middleware
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
 
 IDEMPOTENCY_CHARACTERS_MAX = 255
-IDEMPOTENCY_KEY = declare(
+IDEMPOTENCY_KEY = register_field(
     TextField(
         name="rest.Idempotency-Key",
         about="A client-chosen id that makes a request safe to retry.",

@@ -25,6 +25,6 @@ class Principal:
         return self.role not in ACT_AS_USERS
 
     @property
-    def who(self) -> str:
+    def caller_name(self) -> str:
         """The caller's name in the middleware and the audit log."""
         return str(self.peer) if self.is_operator else f"user/{self.caller.user}"

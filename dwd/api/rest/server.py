@@ -18,7 +18,7 @@ from aiohttp import web
 from dwd.api.rest import telemetry
 from dwd.api.rest.authentication import Authenticator
 from dwd.api.rest.core.operations import BLOBS, Operation
-from dwd.api.rest.core.problems import encode, problem_headers, problem_of
+from dwd.api.rest.core.problems import build_problem_document, encode, problem_headers
 from dwd.api.rest.core.routing import Route, Router
 from dwd.api.rest.exchange import Endpoint, Exchange, RestContext
 from dwd.api.rest.mounts import Mount, MountRequest, host_name
@@ -343,7 +343,7 @@ class RestServer:
         except DwError:
             self._enforce_rate(sender.address, request)
             raise
-        request.who = principal.who
+        request.who = principal.caller_name
         request.role = principal.role.name.lower()
         self._enforce_rate(principal.peer.name, request)
         return principal
@@ -358,7 +358,7 @@ class RestServer:
     def _refuse(self, error: DwError, record: AccessRecord, *, for_operator: bool = False, once: bool = False) -> Reply:
         """Builds the error reply. `once` means that the request is idempotent, so it is safe to retry."""
         repeatable = once or record.method != "POST"
-        problem = problem_of(error, record.request_id, for_operator=for_operator, repeatable=repeatable)
+        problem = build_problem_document(error, record.request_id, for_operator=for_operator, repeatable=repeatable)
         record.error = error.code
         self._refusals.note(error, caller=record.caller, request=record.request_id)
         return Reply(status=problem["status"], headers=problem_headers(problem), body=encode(problem))

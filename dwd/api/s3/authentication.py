@@ -12,7 +12,7 @@ from dataclasses import replace
 
 from dwd.api.s3.core.head import RequestHead, bucket_of_host
 from dwd.api.s3.core.post_policy import read_form_claim, verify_form
-from dwd.api.s3.core.sigv2 import is_query_signed, read_query_claim, verify_query
+from dwd.api.s3.core.sigv2 import is_presigned_v2, read_query_claim, verify_presigned_v2
 from dwd.api.s3.core.sigv4 import is_signed, read_claim, verify
 from dwd.api.s3.core.verification import ChunkSigning
 from dwd.api.s3.options import GatewayOptions
@@ -59,7 +59,7 @@ class Authenticator:
         """
         now_ms = self._clock.unix_ms()
         now_seconds = now_ms // 1_000
-        if is_query_signed(head):
+        if is_presigned_v2(head):
             return await self._authenticate_v2(head, sender, now_ms, request)
         if not is_signed(head):
             return await self.admit_anonymous(head, sender, request)
@@ -134,7 +134,7 @@ class Authenticator:
         claim = read_query_claim(head, now_seconds=now_ms // 1_000)
         credential = await self._find_credential(claim.access_key, head.headers, request)
         host_bucket = bucket_of_host(head.headers.get("host", ""), self._domains)
-        verify_query(head, claim, credential.secret, host_bucket=host_bucket)
+        verify_presigned_v2(head, claim, credential.secret, host_bucket=host_bucket)
         _record_caller(request, credential, presigned=True)
         facts = _build_facts(head, sender, now_ms, self._own_region, auth_type="REST-QUERY-STRING", version="AWS")
         return Identity(caller=_attach_facts(credential.caller, facts), payload=claim.payload, signing=None)

@@ -127,7 +127,7 @@ class Exchange:
         return bool(self.request.tls_version) or self.caller.facts.proxy_tls
 
     @property
-    def secure(self) -> bool:
+    def allows_customer_keys(self) -> bool:
         """Whether the client may send an SSE-C key on this connection.
 
         This is decided per connection, because a TLS listener may also accept plain HTTP.

@@ -79,7 +79,7 @@ class Register:
         return self.client_dot, self.dot
 
     @property
-    def is_unvoted(self) -> bool:
+    def lacked_quorum(self) -> bool:
         """Whether this conflict record exists because its write lacked a quorum, and not because another write won.
 
         A region running on outdated disks accepted the write into a strong bucket without a quorum vote.
@@ -112,7 +112,7 @@ def needs_content(here: Register | None, there: Register) -> bool:
     return not there.deleted and (here is None or here.rank < there.rank)
 
 
-def displaces(winner: Register, loser: Register) -> bool:
+def overwrites_unseen(winner: Register, loser: Register) -> bool:
     """Returns whether two writes conflict: `winner` outranks `loser` without having seen it, and `loser` is not a
     deletion.
     """

@@ -40,7 +40,7 @@ def build_resolution(
     )
 
 
-def expire(current: Register, dot: Stamp) -> Register:
+def build_expiry_tombstone(current: Register, dot: Stamp) -> Register:
     """Returns a tombstone that expires `current`.
 
     Like a client's deletion, it records `current` as seen. But it loses to every write that is newer than `current`.
@@ -99,7 +99,7 @@ def origin_of(register: Register) -> Stamp:
     return _get_ruling(register).origin
 
 
-def is_overtaken(loser: Register, current: Register) -> bool:
+def is_settled_by_client(loser: Register, current: Register) -> bool:
     """Returns whether a client wrote or deleted the key after seeing either of the conflicting writes."""
     return any(has_seen(current, dot) for dot in (loser.lost_to, loser.client_dot, origin_of(loser)))
 

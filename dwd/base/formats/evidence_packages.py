@@ -23,7 +23,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import IO, Any
 
 from dwd.base.errors import Corrupt, VersionRefused
-from dwd.base.units import MIB, first_few
+from dwd.base.units import MIB, join_first_few
 
 FORMAT = 1
 MANIFEST, SIGNATURE, TRAIL = "manifest.json", "manifest.sig", "audit/trail.jsonl"
@@ -129,7 +129,7 @@ def _is_sealed(stream: IO[bytes], signed: Signed) -> bool:
 
 
 def _format_names(names: Iterable[str]) -> str:
-    return first_few((repr(name[:80]) for name in sorted(names)), 3)
+    return join_first_few((repr(name[:80]) for name in sorted(names)), 3)
 
 
 def _corrupt_error(code: str, message: str) -> Corrupt:

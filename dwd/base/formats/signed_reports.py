@@ -27,17 +27,17 @@ _PDF_END = b"\nstartxref\n"
 _PDF_SIGNATURE = re.compile(rb"([0-9a-f]{128})(\nstartxref\n[0-9]+\n%%EOF\n)")
 
 
-def with_signature(body: bytes, form: str, sign: Callable[[bytes], bytes]) -> bytes:
+def sign_report_body(body: bytes, form: str, sign: Callable[[bytes], bytes]) -> bytes:
     """Signs `body` and returns the file with the signature embedded."""
     return _embed_signature(body, form, sign(_build_message(form, body)))
 
 
-async def with_awaited_signature(body: bytes, form: str, sign: Callable[[bytes], Awaitable[bytes]]) -> bytes:
-    """Like `with_signature`, but for an asynchronous signer that has to fetch its key."""
+async def sign_report_body_async(body: bytes, form: str, sign: Callable[[bytes], Awaitable[bytes]]) -> bytes:
+    """Like `sign_report_body`, but for an asynchronous signer that has to fetch its key."""
     return _embed_signature(body, form, await sign(_build_message(form, body)))
 
 
-def signature_of(content: bytes) -> tuple[bytes, bytes]:
+def extract_signature(content: bytes) -> tuple[bytes, bytes]:
     """Extracts a file's signature and the signed message. Raises Corrupt."""
     for form, (before, after) in FORMS.items():
         body, _, rest = content.rpartition(before)

@@ -6,7 +6,7 @@ import html
 from collections.abc import Iterator
 
 from dwd.base.escaping import escape_invisible
-from dwd.base.reports.sheet import INK, RULE, Section, Sheet, colour
+from dwd.base.reports.sheet import INK, RULE, Section, Sheet, verdict_color
 
 _HEAD = f"""<!doctype html>
 <html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width">
@@ -24,7 +24,7 @@ def as_html(sheet: Sheet) -> bytes:
     lines = [
         _HEAD,
         f"<title>{title}</title>",
-        f'<h1>{title}: <span style="color: {colour(sheet.verdict)}">{_escape_text(sheet.verdict)}</span></h1>',
+        f'<h1>{title}: <span style="color: {verdict_color(sheet.verdict)}">{_escape_text(sheet.verdict)}</span></h1>',
         f"<p>{_escape_text(sheet.summary)}</p>",
         *(line for section in sheet.nonempty_sections() for line in _render_table(section)),
         *([f"<footer><p>{_escape_text(sheet.footer)}</footer>"] if sheet.footer else []),
@@ -41,10 +41,13 @@ def _render_table(section: Section) -> Iterator[str]:
     if section.head:
         yield "<tr>" + "".join(f"<th>{_escape_text(text)}</th>" for text in section.head)
     for number, row in enumerate(section.rows):
-        yield "<tr>" + "".join(f'<td style="color: {colour(text)}">{_escape_text(text)}</td>' for text in row)
+        yield "<tr>" + "".join(f'<td style="color: {verdict_color(text)}">{_escape_text(text)}</td>' for text in row)
         if section.bars:
             bar = section.bars[number]
-            yield f'<td><div style="height: 1em; width: {bar.share:.0%}; background: {colour(bar.verdict)}"></div></td>'
+            yield (
+                f'<td><div style="height: 1em; width: {bar.share:.0%}; '
+                f'background: {verdict_color(bar.verdict)}"></div></td>'
+            )
     yield "</table>"
 
 

@@ -22,7 +22,7 @@ from dwd.base.frozen import frozen
 from dwd.base.reports.pdf.canvas import TextCanvas
 from dwd.base.reports.pdf.fonts import EM, SystemFonts
 from dwd.base.reports.pdf.typesetting import Line, typeset_lines, width_of
-from dwd.base.reports.sheet import INK, RULE, Section, Sheet, colour
+from dwd.base.reports.sheet import INK, RULE, Section, Sheet, verdict_color
 
 _MARGIN = 44
 _PADDING = 6
@@ -94,7 +94,7 @@ class _Text(Flowable):
 
 def _build_text(fonts: SystemFonts, text: str, style: _Style, width: float = _WIDTH) -> _Text:
     lines = typeset_lines(text, style.font, fonts, width * EM / style.size)
-    return _Text([[(line, colour(text))] for line in lines], style, width)
+    return _Text([[(line, verdict_color(text))] for line in lines], style, width)
 
 
 def _build_title(fonts: SystemFonts, sheet: Sheet) -> _Text:
@@ -103,7 +103,7 @@ def _build_title(fonts: SystemFonts, sheet: Sheet) -> _Text:
     for verdict in typeset_lines(sheet.verdict, _TITLE.font, fonts, width_max):
         if sum(width_of(part) for part, _ in lines[-1]) + width_of(verdict) > width_max:
             lines.append([])
-        lines[-1].append((verdict, colour(sheet.verdict)))
+        lines[-1].append((verdict, verdict_color(sheet.verdict)))
     return _Text(lines, _TITLE, _WIDTH)
 
 
@@ -128,7 +128,7 @@ def _build_table(fonts: SystemFonts, section: Section) -> Any:
 
     body = [build_cells(row, _BODY) for row in section.rows]
     for row, bar in zip(body, section.bars, strict=bool(section.bars)):
-        paint: dict[str, Any] = {"fillColor": HexColor(colour(bar.verdict)), "strokeColor": None}
+        paint: dict[str, Any] = {"fillColor": HexColor(verdict_color(bar.verdict)), "strokeColor": None}
         row.append([Drawing(bar_width, 10, Rect(0, 0, bar_width * bar.share, 8, **paint))] if bar.share else [])
     head = [build_cells(section.head, _BOLD)] if section.head else []
     style: list[Any] = [("VALIGN", (0, 0), (-1, -1), "TOP"), ("LEFTPADDING", (0, 0), (-1, -1), 0)]

@@ -52,6 +52,6 @@ class Sheet:
         return [section for section in self.sections if section.rows]
 
 
-def colour(text: str) -> str:
+def verdict_color(text: str) -> str:
     """Returns the color for a verdict such as "passed" or "failed", or the default color for any other text."""
     return _COLOURS.get(text, INK)

@@ -92,7 +92,9 @@ class Setting(Generic[T]):
             if self._read(self.kind.store(value)) != (value,):
                 raise InvariantViolation(f"{self.name} does not allow its own default {value!r}")
 
-    def of(self, stored: Stored, *, node: NodeId | None = None, bucket: str = "", region: RegionId | None = None) -> T:
+    def effective_value(
+        self, stored: Stored, *, node: NodeId | None = None, bucket: str = "", region: RegionId | None = None
+    ) -> T:
         """Returns the effective value for the given node, bucket or region, or else for the cluster."""
         return self.resolve(stored, Scope(node=node, bucket=bucket, region=region) if self.per else CLUSTER).value
 
@@ -102,7 +104,7 @@ class Setting(Generic[T]):
         It applies while `active_version` predates the change of default, and the setting resolves to the current
         default.
         """
-        if self.former_default is None or self.of(stored) != self.default:
+        if self.former_default is None or self.effective_value(stored) != self.default:
             return None
         changed_at, value = self.former_default
         return value if active_version < changed_at else None
@@ -118,15 +120,15 @@ class Setting(Generic[T]):
                 yield Layer(level=self.per, value=value, key=self.name + suffix)
         for value in self._read(stored.setting(self.name)):
             yield Layer(level=Level.CLUSTER, value=value, key=self.name)
-        if self.tiers and (tier := TIER.of(stored)) in self.tiers:
+        if self.tiers and (tier := TIER.effective_value(stored)) in self.tiers:
             yield Layer(level=Level.TIER, value=self.tiers[tier])
         yield Layer(level=Level.DEFAULT, value=self.default)
 
     def key(self, *, node: NodeId | None = None, bucket: str = "", region: RegionId | None = None) -> str:
         """Returns the storage key for the given node, bucket or region, or else for the cluster."""
-        return self.key_in(Scope(node=node, bucket=bucket, region=region))
+        return self.key_for_scope(Scope(node=node, bucket=bucket, region=region))
 
-    def key_in(self, scope: Scope) -> str:
+    def key_for_scope(self, scope: Scope) -> str:
         """Returns the storage key for a scope."""
         return self.name + scope.suffix(self.per)
 

@@ -28,17 +28,19 @@ ENABLED = {
 _FRAMEWORKS = {switch.name: framework for framework, switch in ENABLED.items()}
 
 
-def scope_of(key: str) -> Scope | None:
+def parse_framework_key(key: str) -> Scope | None:
     """Returns the framework and bucket that a settings key enables, or None for an unrelated key."""
     name, scope = split_key(key)
     return Scope(framework=_FRAMEWORKS[name], bucket=scope.bucket) if name in _FRAMEWORKS else None
 
 
-def frameworks_of(stored: Stored, bucket: str = "") -> frozenset[Framework]:
+def enabled_frameworks(stored: Stored, bucket: str = "") -> frozenset[Framework]:
     """Returns the frameworks enabled for a bucket, or for the cluster if no bucket is given.
 
     This takes a few microseconds. On the request path, cache the result until the topology object is replaced.
     """
     return frozenset(
-        framework for framework, switch in ENABLED.items() if switch.of(stored) or switch.of(stored, bucket=bucket)
+        framework
+        for framework, switch in ENABLED.items()
+        if switch.effective_value(stored) or switch.effective_value(stored, bucket=bucket)
     )

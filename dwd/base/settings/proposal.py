@@ -58,7 +58,7 @@ class Proposal:
         targets += [
             (setting, scope)
             for setting, scope in self._stored
-            if scope != CLUSTER and setting.key_in(scope) in self.edits
+            if scope != CLUSTER and setting.key_for_scope(scope) in self.edits
         ]
         for setting, scope in sorted(targets, key=lambda place: place[0].name):
             before, after = setting.resolve(self.before, scope), setting.resolve(self.after, scope)
@@ -72,7 +72,7 @@ class Proposal:
         """
         for setting in self._catalogue.values():
             before, after = (_resolve_default(setting, texts) for texts in (self.before, self.after))
-            if before.value != after.value != setting.of(self.after):
+            if before.value != after.value != setting.effective_value(self.after):
                 yield setting, after
 
     def list_warnings(self) -> list[str]:
@@ -87,7 +87,9 @@ class Proposal:
     def find_newly_ineffective(self) -> Iterator[tuple[AnySetting, str]]:
         """Yields the explicitly set settings that this change makes ineffective, each with the reason."""
         for setting, scope in self._stored:
-            why = self.after.setting(setting.key_in(scope)) and _evaluate_rule(setting.ineffective, self.after, scope)
+            why = self.after.setting(setting.key_for_scope(scope)) and _evaluate_rule(
+                setting.ineffective, self.after, scope
+            )
             if why and not _evaluate_rule(setting.ineffective, self.before, scope):
                 yield setting, why
 
@@ -107,7 +109,7 @@ class Proposal:
     def require_effective(self) -> None:
         """Raises InvalidArgument settings.ineffective if the change sets a value that would have no effect."""
         for setting, scope in self._stored:
-            if self.edits.get(setting.key_in(scope)) and (
+            if self.edits.get(setting.key_for_scope(scope)) and (
                 why := _evaluate_rule(setting.ineffective, self.after, scope)
             ):
                 raise no_effect_error(

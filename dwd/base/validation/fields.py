@@ -128,7 +128,7 @@ D = TypeVar("D", bound=Declared)
 _declared: dict[str, Declared] = {}
 
 
-def declare(what: D) -> D:
+def register_field(what: D) -> D:
     """Registers a field with `dwctl validate`. Raises InvariantViolation for a duplicate name."""
     if _declared.setdefault(what.name, what) != what:
         raise InvariantViolation(f"duplicate field name {what.name}")

@@ -160,9 +160,9 @@ class Device:
         size = sum(len(f.content) for f in fragments)
         async with self._writing.hold(size, deadline=self._writing.deadline_after(CALL_SECONDS)):
             volumes = self._require_writable()
-            await self._require_space(repair=all(f.repair for f in fragments))
+            await self._require_space(repair=all(f.is_repair for f in fragments))
             self.fence.check(f.layout_epoch for f in fragments)
-            self._repaired.update(f.key for f in fragments if f.repair and len(self._repaired) < REPAIRED_MAX)
+            self._repaired.update(f.key for f in fragments if f.is_repair and len(self._repaired) < REPAIRED_MAX)
             await self._run_append(volumes.put([(f.key, f.head, f.content) for f in fragments]))
 
     async def get(self, key: FragmentKey, offset: int, length: int, *, cache: bool = True) -> Fetched:

@@ -52,7 +52,7 @@ class PutFragment:
     purpose: Purpose = Purpose.CLIENT
 
     @property
-    def repair(self) -> bool:
+    def is_repair(self) -> bool:
         return self.purpose is not Purpose.CLIENT
 
 

@@ -22,7 +22,7 @@ from dwd.base.blocks import Owner
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Conflict, Corrupt, DwError, NotFound, StorageFailed, Unavailable
 from dwd.base.frozen import frozen
-from dwd.base.ids import BlockId, DeviceId, NodeId, Stamp, hex_id, stamp_of
+from dwd.base.ids import BlockId, DeviceId, NodeId, Stamp, hex_id, stamp_from_unix_ms
 from dwd.base.json_form import from_json, to_json
 from dwd.base.limits import CALL_SECONDS
 from dwd.blocks.devices.device import Device
@@ -89,7 +89,7 @@ class Purge:
         self._name = f"purge-{order}-{hashlib.sha256(repr(sorted(buckets)).encode()).hexdigest()[:16]}"
         self._may_resume = not device.lost_places  # a rebuilt index can bring deleted fragments back
         self.volumes, self._buckets = device.volumes, buckets
-        self.orphans = OrphanSearch(device, buckets, stamp_of(clock.unix_ms() + CLOCK_MARGIN_MS), clock)
+        self.orphans = OrphanSearch(device, buckets, stamp_from_unix_ms(clock.unix_ms() + CLOCK_MARGIN_MS), clock)
         self.waits = False
         """Whether the last step made no progress."""
         self._search: VolumeSearch | None = None

@@ -12,7 +12,7 @@ from dwd.base.clock import Clock
 from dwd.base.ids import DeviceId
 from dwd.base.units import DAY_SECONDS
 from dwd.blocks.devices.bad_fragments import BadFragments
-from dwd.blocks.devices.core.scrub_schedule import ScrubState, rate_of
+from dwd.blocks.devices.core.scrub_schedule import ScrubState, compute_scrub_rate
 from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.scrubber import PIECE_BYTES, DeviceScrub
 from dwd.blocks.devices.service import LocalFragments
@@ -30,7 +30,7 @@ _READ = metrics.counter(
 )
 
 
-def choose_quiet_seconds(period_days: float) -> float:
+def compute_idle_sleep_seconds(period_days: float) -> float:
     """Returns how long the scrub worker sleeps between runs on an idle node.
 
     The interval is short enough that the worker can make up for all missed reading, so no pass ends late.
@@ -67,7 +67,7 @@ class ScrubWorker:
     @property
     def quiet_seconds(self) -> float:
         """How long this worker sleeps between runs on an idle node."""
-        return choose_quiet_seconds(self.period_days)
+        return compute_idle_sleep_seconds(self.period_days)
 
     async def work(self) -> Progress:
         devices = self._local.devices()
@@ -129,7 +129,7 @@ class ScrubWorker:
         """Returns how many bytes may be read now. It is negative after a piece that exceeded the allowance."""
         now = self._clock.monotonic()
         credit, updated_at = self._credit.get(scrub.device.id, (0.0, now))
-        rate = rate_of(scrub.state.current, self._clock.unix_ms(), self.period_days)
+        rate = compute_scrub_rate(scrub.state.current, self._clock.unix_ms(), self.period_days)
         credit = min(credit + rate * (now - updated_at), rate * CREDIT_SECONDS_MAX)
         self._credit[scrub.device.id] = credit, now
         return credit

@@ -145,7 +145,7 @@ class LocalFragments:
         volumes, began = self._device(device).volumes, self._clock.monotonic()
         if length > CACHED_BYTES_MAX or (read := volumes.read_cached(key, offset, length)) is None:
             return None
-        if span := tracing.begin("device.read", device=hex_id(device), cached=1):
+        if span := tracing.begin_span("device.read", device=hex_id(device), cached=1):
             span.began = began
             span.end()
         telemetry.record_transfer(device, "read", len(read[1]), self._clock.monotonic() - began)

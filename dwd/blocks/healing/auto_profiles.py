@@ -11,7 +11,7 @@ from dwd.base.blocks import StoredBlock
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId
 from dwd.base.settings.declaration import TIER
-from dwd.blocks.placement.core.choice import choose, describe_shortfall
+from dwd.blocks.placement.core.choice import choose_profile, describe_shortfall
 from dwd.blocks.placement.core.conversion import choose_cheaper_profile, choose_required_profile, is_auto
 from dwd.blocks.placement.core.domains import Domains, compute_tolerance
 from dwd.blocks.placement.core.profiles import Profile, parse_scheme
@@ -19,7 +19,7 @@ from dwd.blocks.placement.goals import policy_of
 from dwd.blocks.placement.policies import class_policy, device_domains
 from dwd.blocks.placement.settings import AUTO_CONVERT
 from dwd.blocks.placement.topology import DeviceHealth, Topology
-from dwd.blocks.reader import locations
+from dwd.blocks.reader import locate_fragments
 from dwd.blocks.store import ErasureBlockStore
 from dwd.meta.core.control.rows import NodeStanding
 from dwd.meta.core.control.state import Part
@@ -67,14 +67,19 @@ class AutoProfiles:
         row, settings, domains = self._view.bucket(bucket), self._view.topology(), self._store.domains()
         if row is None or stored.fragments > domains.devices or not self._is_enabled(bucket):
             return None
-        return choose_required_profile(stored, policy_of(row, settings), domains, TIER.of(settings))
+        return choose_required_profile(stored, policy_of(row, settings), domains, TIER.effective_value(settings))
 
     def promises_redundancy(self, bucket: str) -> bool:
         """Returns whether the bucket's new blocks get more than one copy."""
         row, settings = self._view.bucket(bucket), self._view.topology()
         if row is None:
             return False
-        return choose(policy_of(row, settings), self._store.domains(), TIER.of(settings)).profile.parity > 0
+        return (
+            choose_profile(
+                policy_of(row, settings), self._store.domains(), TIER.effective_value(settings)
+            ).profile.parity
+            > 0
+        )
 
     def plan_conversion(self, owned: OwnedBlock) -> Conversion | None:
         """Returns the conversion that the `auto` profile calls for on this block, if any."""
@@ -84,7 +89,7 @@ class AutoProfiles:
         policy = class_policy(owned.storage_class, policy_of(bucket, settings), settings)
         if not is_auto(policy):
             return None
-        stored, domains, tier = parse_scheme(row.profile), self._store.domains(), TIER.of(settings)
+        stored, domains, tier = parse_scheme(row.profile), self._store.domains(), TIER.effective_value(settings)
         target = required = choose_required_profile(stored, policy, domains, tier)
         if target is None and row.layout_epoch < self._topology.layout().epoch and not row.wanted:
             target = choose_cheaper_profile(stored, policy, domains, tier)
@@ -99,7 +104,9 @@ class AutoProfiles:
         return Conversion(scheme=scheme, is_required=required is not None, is_possible=self._can_write(scheme))
 
     def _is_enabled(self, bucket: str) -> bool:
-        return self._get_version() >= CONVERSION_VERSION and AUTO_CONVERT.of(self._view.topology(), bucket=bucket)
+        return self._get_version() >= CONVERSION_VERSION and AUTO_CONVERT.effective_value(
+            self._view.topology(), bucket=bucket
+        )
 
     def _may_lower_protection(self, row: StoredBlock, scheme: Profile) -> bool:
         """Returns whether an operator asked for the lower protection.
@@ -109,7 +116,7 @@ class AutoProfiles:
         for view in self._topology.devices().values():
             if not view.writable and view.health is not DeviceHealth.LOST and not self._is_leaving(view.device):
                 return False  # the layout lacks a read-only device, on which the drain's plan may have counted
-        holders = locations(self._topology, row).values()
+        holders = locate_fragments(self._topology, row).values()
         if not scheme.parity and not any(self._is_leaving(device, with_node=True) for device in holders):
             return False
         return sum(map(self._is_leaving, holders)) >= parse_scheme(row.profile).parity - scheme.parity

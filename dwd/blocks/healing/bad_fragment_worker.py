@@ -12,14 +12,14 @@ import structlog
 from dwd.base.blocks import Owner
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, Unavailable
-from dwd.base.ids import BlockId, DeviceId, hex_id, stamp_of
+from dwd.base.ids import BlockId, DeviceId, hex_id, stamp_from_unix_ms
 from dwd.base.limits import ORPHAN_GRACE_SECONDS
 from dwd.blocks.devices.bad_fragments import BadFragment, BadFragments
 from dwd.blocks.devices.fragments import Fragments
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.healing.drain_progress import Shards
 from dwd.blocks.placement.topology import Topology
-from dwd.blocks.reader import locations
+from dwd.blocks.reader import locate_fragments
 from dwd.blocks.reports import Reports
 from dwd.meta.core.shard.queries import FindBlocks
 from dwd.meta.core.shard.rows import OwnedBlock
@@ -84,7 +84,7 @@ class BadFragmentWorker:
 
     def _report_damage(self, finding: BadFragment, row: OwnedBlock) -> None:
         try:
-            place = locations(self._topology, row.stored).get(finding.key.index)
+            place = locate_fragments(self._topology, row.stored).get(finding.key.index)
         except Unavailable:
             return  # a layout this node does not know yet: found again by the next pass
         if place != finding.device:
@@ -94,7 +94,7 @@ class BadFragmentWorker:
 
     async def _delete(self, device: DeviceId, keys: list[FragmentKey]) -> None:
         """Deletes unreferenced fragments, except those so new that their block's row may still be committed."""
-        cutoff = stamp_of(max(0, self._clock.unix_ms() - self._grace_ms)).to_bytes(8)
+        cutoff = stamp_from_unix_ms(max(0, self._clock.unix_ms() - self._grace_ms)).to_bytes(8)
         if old_keys := [key for key in keys if key.block[:8] <= cutoff]:
             try:
                 await self._local.delete(device, old_keys, deadline=self._clock.monotonic() + ASK_SECONDS)

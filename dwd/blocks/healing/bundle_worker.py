@@ -17,7 +17,7 @@ from itertools import accumulate
 from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Conflict, DwError, InvariantViolation, NotFound, OutcomeUnknown
-from dwd.base.ids import BlockId, GroupId, stamp_of
+from dwd.base.ids import BlockId, GroupId, stamp_from_unix_ms
 from dwd.base.limits import BLOCK_COPY_SECONDS_MAX
 from dwd.blocks.members import extract_member
 from dwd.blocks.placement.core.profiles import parse_scheme
@@ -76,7 +76,7 @@ class BundleWorker:
     def quiet_seconds(self) -> float:
         """How long this worker may sleep while the cluster is idle."""
         led = filter(self._meta.leads, self._meta.shards())
-        return self._idle_groups.seconds_left(led, self._meta.position, self._clock.monotonic())
+        return self._idle_groups.seconds_until_recheck(led, self._meta.position, self._clock.monotonic())
 
     async def work(self) -> Progress:
         """Processes one bundle in each shard that this node leads. Raises the last error at the end of a round."""
@@ -130,7 +130,7 @@ class BundleWorker:
         return False
 
     def _is_old(self, bundle: BundleRow) -> bool:
-        return int.from_bytes(bundle.name[:8]) <= stamp_of(self._clock.unix_ms() - self._young_ms)
+        return int.from_bytes(bundle.name[:8]) <= stamp_from_unix_ms(self._clock.unix_ms() - self._young_ms)
 
     async def _rewrite(self, group: GroupId, bundle: BundleRow) -> None:
         bucket = self._meta.view.bucket(bundle.owned.bucket)

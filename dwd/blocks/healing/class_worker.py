@@ -68,7 +68,7 @@ class ClassWorker:
     @property
     def quiet_seconds(self) -> float:
         """How long this worker may sleep while the cluster is idle."""
-        return self._idle_groups.seconds_left(
+        return self._idle_groups.seconds_until_recheck(
             self._catalogue.groups(), self._catalogue.position, self._clock.monotonic()
         )
 

@@ -15,7 +15,7 @@ from dwd.meta.core.control.settings.compatible import build_setting_commands
 from dwd.meta.jobs.kinds import RunningJob
 
 
-def describe(meta: MetaClient, bucket: str, policy: Policy, *, convert: bool) -> tuple[str, ...]:
+def list_warnings(meta: MetaClient, bucket: str, policy: Policy, *, convert: bool) -> tuple[str, ...]:
     """Returns a warning for the job's plan if the job will change the bucket's auto-convert setting."""
     if is_auto(policy) and not convert:
         return (f"the bucket's {AUTO_CONVERT.name} is turned off: stored objects gain no protection from new devices",)

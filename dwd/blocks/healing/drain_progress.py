@@ -15,7 +15,7 @@ from dwd.base.ids import DeviceId, GroupId, LayoutEpoch
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.topology import Topology
-from dwd.blocks.reader import locations
+from dwd.blocks.reader import locate_fragments
 from dwd.meta.core.query import Query
 from dwd.meta.core.shard.queries import FROM_THE_START, CountPlaced, PlacedCounts, RepairPage
 from dwd.meta.core.shard.rows import ShardCounts
@@ -117,7 +117,7 @@ async def _count_handed_off(
         page = await meta.read_group(group, RepairPage(after=after, limit=PAGE), deadline=deadline)
         for owned in page.blocks:
             row = owned.stored
-            fragment_count = sum(device in devices for device in locations(topology, row).values())
+            fragment_count = sum(device in devices for device in locate_fragments(topology, row).values())
             if fragment_count:
                 total = total.plus(1, fragment_count * parse_scheme(row.profile).fragment_length(row.length))
             after = row.block

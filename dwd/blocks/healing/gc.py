@@ -16,7 +16,7 @@ from dwd.base.blocks import StoredBlock
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.frozen import frozen
-from dwd.base.ids import BlockId, DeviceId, GroupId, LogIndex, Stamp, stamp_of
+from dwd.base.ids import BlockId, DeviceId, GroupId, LogIndex, Stamp, stamp_from_unix_ms
 from dwd.base.limits import CALL_SECONDS
 from dwd.blocks.devices.fragments import BLOCKS_ASKED_MAX, Fragments
 from dwd.blocks.devices.volumes.fragment import FragmentKey
@@ -115,7 +115,7 @@ class GcWorker:
     @property
     def quiet_seconds(self) -> float:
         """How long this worker may sleep while the cluster is idle."""
-        return self._idle_groups.seconds_left(
+        return self._idle_groups.seconds_until_recheck(
             self._catalogue.groups(), self._catalogue.position, self._clock.monotonic()
         )
 
@@ -142,7 +142,7 @@ class GcWorker:
         if self._seen.get(group, (None, now))[0] != position:
             self._seen[group] = (position, now)
         deadline = now + CALL_SECONDS
-        before = stamp_of(self._clock.unix_ms() - int(self._options.delay_seconds * 1000))
+        before = stamp_from_unix_ms(self._clock.unix_ms() - int(self._options.delay_seconds * 1000))
         if self._after[group] == FROM_THE_START:
             self._passes[group] = self._passes.get(group, (Stamp(0), Stamp(0)))[1], before
         answer = await self._catalogue.gc_page(

@@ -113,13 +113,13 @@ class HealQueue:
             self._next_offer.set_result(None)
         return True
 
-    def watch_next_offer(self) -> asyncio.Future[None]:
+    def watch_next_enqueue(self) -> asyncio.Future[None]:
         """Returns a future that resolves when a block is queued, or changes its rank or target."""
         if self._next_offer is None or self._next_offer.done():
             self._next_offer = asyncio.get_running_loop().create_future()
         return self._next_offer
 
-    def count_at_least(self, urgency: Urgency) -> int:
+    def count_with_min_urgency(self, urgency: Urgency) -> int:
         """Counts the queued blocks that are at least this urgent."""
         return sum(
             len(line) for rank, lines in self._subqueues.items() if rank[0] <= urgency for line in lines.values()

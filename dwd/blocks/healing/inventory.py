@@ -18,7 +18,7 @@ from dwd.base.ids import GroupId, LogIndex
 from dwd.base.limits import CALL_SECONDS
 from dwd.blocks.healing.auto_profiles import AutoProfiles
 from dwd.blocks.placement.core.profiles import Profile, parse_scheme
-from dwd.blocks.placement.stored import read_holdings
+from dwd.blocks.placement.stored import read_block_counts
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.queries import Holding
 from dwd.runtime.passes import Passes
@@ -81,7 +81,7 @@ class Inventory:
             note = await self._passes.read_due_note(f"exempt-{group}", _Exemptions, 0)
             self._exempt[group] = frozenset(note[1].candidates if note else ())
         if last is None or (last.position != position and now >= last.rest_until):
-            holdings = await read_holdings(self._meta, group, deadline=now + CALL_SECONDS)
+            holdings = await read_block_counts(self._meta, group, deadline=now + CALL_SECONDS)
             rest_until = now + REST_SECONDS_PER_COUNTER * len(holdings)
             self._readings[group] = _Reading(holdings=holdings, position=position, rest_until=rest_until)
 

@@ -30,12 +30,12 @@ from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
 from dwd.base.frozen import frozen
-from dwd.base.ids import BlockId, DeviceId, Stamp, hex_id, stamp_of
+from dwd.base.ids import BlockId, DeviceId, Stamp, hex_id, stamp_from_unix_ms
 from dwd.base.limits import CALL_SECONDS, ORPHAN_GRACE_SECONDS
 from dwd.blocks.devices.fragments import CopyKey, Fragments
 from dwd.blocks.devices.volumes.fragment import FragmentKey, decode_keys, encode_keys
 from dwd.blocks.placement.topology import DeviceHealth, Topology
-from dwd.blocks.reader import locations
+from dwd.blocks.reader import locate_fragments
 from dwd.meta.shard_time import PROVEN_SHARE
 from dwd.runtime.concurrency import fan_out
 from dwd.runtime.isolated_steps import IsolatedSteps
@@ -233,7 +233,7 @@ class OrphanWorker:
     async def _read_page(
         self, device: SweptDevice, after: FragmentKey, limit: int
     ) -> list[tuple[CopyKey, Owner | None]]:
-        before = stamp_of(max(0, self._clock.unix_ms() - int(self._options.grace_seconds * 1000)))
+        before = stamp_from_unix_ms(max(0, self._clock.unix_ms() - int(self._options.grace_seconds * 1000)))
         return await device.aged(after, limit, before)
 
     async def _find_unnamed(
@@ -247,7 +247,7 @@ class OrphanWorker:
 
     def _is_referenced(self, device: DeviceId, key: FragmentKey, row: StoredBlock) -> bool:
         try:
-            return locations(self._topology, row).get(key.index) == device
+            return locate_fragments(self._topology, row).get(key.index) == device
         except Unavailable:  # a layout that is not known here (yet): nothing is certain
             return True
 
@@ -255,7 +255,7 @@ class OrphanWorker:
         """Returns the blocks that have all their fragments, according to both their rows and their devices."""
         expected: dict[DeviceId, set[FragmentKey]] = {}
         for row in rows:
-            for index, device in locations(self._topology, row).items():
+            for index, device in locate_fragments(self._topology, row).items():
                 expected.setdefault(device, set()).add(FragmentKey(row.block, index))
 
         async def list_held(device: DeviceId) -> set[FragmentKey]:

@@ -25,7 +25,7 @@ from dwd.blocks.healing.batch import update_rows
 from dwd.blocks.healing.recount import Recount
 from dwd.blocks.healing.salvage import Salvager
 from dwd.blocks.placement.topology import DeviceHealth, Topology
-from dwd.blocks.reader import locations
+from dwd.blocks.reader import locate_fragments
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.core.shard.commands import UpdateBlock
 from dwd.meta.core.shard.rows import OwnedBlock
@@ -133,7 +133,7 @@ class Presence:
     def _places(self, owned: OwnedBlock, devices: Mapping[DeviceId, int]) -> dict[int, DeviceId]:
         """Returns the locations of the block's fragments that should be on `devices`."""
         try:
-            where = locations(self._topology, owned.stored)
+            where = locate_fragments(self._topology, owned.stored)
         except Unavailable:
             return {}
         return {index: device for index, device in where.items() if device in devices}

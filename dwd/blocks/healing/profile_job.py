@@ -110,7 +110,7 @@ class ProfileKind:
         layout, topology = self._topology.layout(), self._meta.view.topology()
         present = policy_of(row, topology)
         policy, convert = parse_policy_arguments(present, arguments)
-        domains, tier = layout_domains(layout), TIER.of(topology)
+        domains, tier = layout_domains(layout), TIER.effective_value(topology)
         before, after = choose_for_layout(present, layout, topology), validate(policy, domains, tier)
         total = 0
         for group in self._meta.holders(row.name) if convert else ():
@@ -134,7 +134,7 @@ class ProfileKind:
                 "existing objects are re-encoded and stay readable" if convert else "existing objects are not changed",
             ),
             warnings=_list_warnings(before, after)
-            + convert_option.describe(self._meta, row.name, policy, convert=convert),
+            + convert_option.list_warnings(self._meta, row.name, policy, convert=convert),
             estimates=tuple(estimates),
             total=total,
             unit="blocks",

@@ -36,7 +36,7 @@ from dwd.blocks.healing.rebuild_messages import (
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.profiles import Kind, parse_scheme
 from dwd.blocks.placement.topology import Topology
-from dwd.blocks.reader import BlockReader, contradicts_row, locations
+from dwd.blocks.reader import BlockReader, contradicts_row, locate_fragments
 from dwd.runtime.budget import ByteBudget, Lease
 from dwd.runtime.concurrency import run_all
 from dwd.runtime.files import Buffer
@@ -157,7 +157,7 @@ class Rebuilder:
     async def _fetch_copies(self, run: _Run, block: BlockOrder, report: RebuiltBlock) -> list[_FragmentData] | None:
         """Fetches existing copies of the requested fragments. Returns None if any is unavailable."""
         row = block.owned.stored
-        places, length = locations(self._topology, row), parse_scheme(row.profile).fragment_length(row.length)
+        places, length = locate_fragments(self._topology, row), parse_scheme(row.profile).fragment_length(row.length)
         indexes = [target.index for target in block.make]
         if not all(index in places and index not in report.unread and self.answers(places[index]) for index in indexes):
             return None
@@ -182,7 +182,7 @@ class Rebuilder:
                 return None
             report.read += (FragmentAt(index=index, device=places[index]),)
             report.read_bytes += length
-            contents.append((fetched.content, fetched.head.pages))
+            contents.append((fetched.content, fetched.head.page_checksums))
         return contents
 
     async def _reconstruct_fragments(self, run: _Run, block: BlockOrder, report: RebuiltBlock) -> list[_FragmentData]:
@@ -193,7 +193,7 @@ class Rebuilder:
         views = await self._readers[run.purpose].read(
             row, owner=_owner(block), offset=0, length=row.length, deadline=run.deadline
         )
-        profile, places = parse_scheme(row.profile), locations(self._topology, row)
+        profile, places = parse_scheme(row.profile), locate_fragments(self._topology, row)
         size = profile.fragment_length(row.length)
         report.decoded = True
         report.read_bytes += profile.data * size

@@ -20,7 +20,7 @@ from dwd.blocks.healing.recount import Recount
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.topology import Topology
-from dwd.blocks.reader import locations
+from dwd.blocks.reader import locate_fragments
 from dwd.meta.core.shard.queries import EVERY_BUCKET, FROM_THE_START, CountPlaced, GetHoldings, RepairPage
 
 PROBE_SECONDS = 3.0
@@ -125,9 +125,9 @@ class RebuildCheck:
 
         A fragment marked as missing cannot be used to rebuild, but an absent device may still have it.
         """
-        homes = locations(self.topology, replace(row, missing=()))
+        homes = locate_fragments(self.topology, replace(row, missing=()))
         maybe_held = [homes[index] for index in row.missing if homes.get(index) in self.absent]
-        return self._is_lost(row.profile, [*locations(self.topology, row).values(), *maybe_held])
+        return self._is_lost(row.profile, [*locate_fragments(self.topology, row).values(), *maybe_held])
 
     def _is_lost(self, profile: str, places: Collection[DeviceId]) -> bool:
         if self.absent.isdisjoint(places):

@@ -12,7 +12,7 @@ from dwd.base.ids import BlockId, DeviceId
 from dwd.blocks.devices.fragments import BLOCKS_ASKED_MAX, Fragments, HeldFragment
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.topology import DeviceHealth, Topology
-from dwd.blocks.reader import locations
+from dwd.blocks.reader import locate_fragments
 from dwd.runtime.concurrency import fan_out
 
 ASKS_AT_ONCE = 16
@@ -39,7 +39,7 @@ class BlockState:
     fragments: tuple[tuple[DeviceId | None, FragmentState], ...]
 
     @property
-    def redundant(self) -> bool:
+    def is_fully_redundant(self) -> bool:
         """Whether every fragment is intact and on its assigned device, with none on a substitute."""
         return not self.stored.needs_repair and all(s is FragmentState.SOUND for _, s in self.fragments)
 
@@ -58,7 +58,7 @@ class Recount:
         self, rows: Sequence[StoredBlock], *, verify: bool, deadline: float
     ) -> list[BlockState]:
         """Returns the state of each block, in order. Raises Unavailable if this node lacks a layout."""
-        row_places = [locations(self._topology, row) for row in rows]
+        row_places = [locate_fragments(self._topology, row) for row in rows]
         expected: dict[DeviceId, list[BlockId]] = {}
         for row, places in zip(rows, row_places, strict=True):
             for device in set(places.values()):

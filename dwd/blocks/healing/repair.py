@@ -25,7 +25,7 @@ from dwd.base.blocks import Handoff, StoredBlock
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Corrupt, DeadlineExceeded, DwError, NotFound, Unavailable
 from dwd.base.frozen import frozen
-from dwd.base.ids import BlockId, DeviceId, GroupId, LayoutEpoch, NodeId, Stamp, hex_id, stamp_of
+from dwd.base.ids import BlockId, DeviceId, GroupId, LayoutEpoch, NodeId, Stamp, hex_id, stamp_from_unix_ms
 from dwd.blocks.devices.fragments import CopyKey, Fragments
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.healing.batch import update_rows
@@ -47,7 +47,7 @@ from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.core.substitutes import choose_substitute
 from dwd.blocks.placement.topology import DeviceHealth, Topology, goal_domains
-from dwd.blocks.reader import locations
+from dwd.blocks.reader import locate_fragments
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.core.shard.commands import NEVER, UpdateBlock
 from dwd.meta.core.shard.rows import OwnedBlock
@@ -168,7 +168,7 @@ class Repairer:
         layout, now_ms = self._topology.layout(), self._clock.unix_ms()
         state = cluster_state_of(layout.epoch, self._topology.devices(), now_ms, self._dead_after_ms)
         state = state.without_maintenance_exemption() if urgent else state
-        batch = _Batch(group=group, layout=layout, urgent=urgent, began=stamp_of(now_ms), deadline=deadline)
+        batch = _Batch(group=group, layout=layout, urgent=urgent, began=stamp_from_unix_ms(now_ms), deadline=deadline)
         results, works = [RepairResult() for _ in blocks], []
         for owned, result in zip(blocks, results, strict=True):
             try:
@@ -177,7 +177,7 @@ class Repairer:
                     result.decoded = upgraded is ReencodeResult.STORED
                     result.outcome = Outcome.WHOLE if result.decoded else Outcome.GONE
                     continue
-                places = locations(self._topology, owned.stored)
+                places = locate_fragments(self._topology, owned.stored)
             except DwError as error:
                 result.fail(error)
                 continue

@@ -122,7 +122,7 @@ class RepairWorker:
             self._hand_out()
             if not self._batches:
                 return Progress.IDLE
-            events = [*self._batches, self._queue.watch_next_offer()]
+            events = [*self._batches, self._queue.watch_next_enqueue()]
             _ = await asyncio.wait(events, timeout=seconds_left, return_when=asyncio.FIRST_COMPLETED)
             for task in [task for task in self._batches if task.done()]:
                 del self._batches[task]

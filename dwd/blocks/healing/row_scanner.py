@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 import structlog
 
-from dwd.base.blocks import StoredBlock, placement_of
+from dwd.base.blocks import StoredBlock, get_placement_bits
 from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
 from dwd.base.frozen import frozen
@@ -28,7 +28,7 @@ from dwd.blocks.healing.presence import Presence
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.topology import DeviceHealth, Topology
-from dwd.blocks.reader import locations
+from dwd.blocks.reader import locate_fragments
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.core.shard.queries import FROM_THE_START
 from dwd.meta.core.shard.rows import OwnedBlock
@@ -77,7 +77,7 @@ class Walk:
     """Whether the scan found work in a row that is not marked for repair. Only a scan of all rows finds such work."""
 
     def has_passed(self, block: BlockId) -> bool:
-        return bool(self.after) and (placement_of(block), block) <= (placement_of(self.after), self.after)
+        return bool(self.after) and (get_placement_bits(block), block) <= (get_placement_bits(self.after), self.after)
 
 
 @frozen
@@ -123,7 +123,7 @@ class RowScanner:
             _log.warning("block has an unknown layout", block=row.block.hex(), epoch=row.layout_epoch)
             return None
         try:
-            where = locations(self.topology, row)
+            where = locate_fragments(self.topology, row)
         except Unavailable:
             return None
         target = self.topology.layout().assigned_devices(row.block, fragments)
@@ -194,7 +194,7 @@ class RowScanner:
         The result is no later than the most recent time that one of the block's down devices went down.
         """
         now = self.clock.unix_ms()
-        views = map(self.topology.devices().get, locations(self.topology, row).values())
+        views = map(self.topology.devices().get, locate_fragments(self.topology, row).values())
         down_since = [view.down_since_ms for view in views if view and view.health is not DeviceHealth.UP]
         walk.met_down_device |= bool(down_since)
         exposed_since = walk.exposed_before.get(row.block, now) if needs.exposed else now

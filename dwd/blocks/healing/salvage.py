@@ -23,7 +23,7 @@ from dwd.blocks.healing.recount import Recount
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.topology import DeviceHealth, Topology
-from dwd.blocks.reader import BlockReader, locations
+from dwd.blocks.reader import BlockReader, locate_fragments
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.runtime.concurrency import fan_out
@@ -78,7 +78,7 @@ class Salvager:
     def _needs_search(self, row: StoredBlock) -> bool:
         if row.block not in self._searched and not is_remote_tier(row.profile):
             with suppress(Unavailable):
-                reachable = sum(device in self._up for device in locations(self._topology, row).values())
+                reachable = sum(device in self._up for device in locate_fragments(self._topology, row).values())
                 return reachable < parse_scheme(row.profile).data
         return False
 
@@ -92,7 +92,7 @@ class Salvager:
         row, needed = owned.stored, parse_scheme(owned.stored.profile).data
         if len(dict(holders)) < needed or len(intact := await self._find_intact_fragments(row, holders)) < needed:
             return None
-        new_row = self._build_row(row, locations(self._topology, row) | intact)
+        new_row = self._build_row(row, locate_fragments(self._topology, row) | intact)
         owner = Owner(bucket=owned.bucket, key=owned.key)
         try:
             _ = await self._reader.read(
@@ -109,7 +109,7 @@ class Salvager:
     ) -> dict[int, DeviceId]:
         """Returns a device for each intact fragment, preferring the device that the row names. Raises Unavailable."""
         queries = {device: [row.block] for _, device in holders}
-        recorded, intact = locations(self._topology, row), dict[int, DeviceId]()
+        recorded, intact = locate_fragments(self._topology, row), dict[int, DeviceId]()
         for device, fragments in (await self._recount.ask(queries, verify=True, deadline=self._new_deadline())).items():
             if fragments is None:
                 raise Unavailable("blocks.device_failed", f"device {device:016x} did not respond")
@@ -120,7 +120,7 @@ class Salvager:
 
     def _build_row(self, row: StoredBlock, places: Mapping[int, DeviceId]) -> StoredBlock:
         """Returns the row updated with these fragment locations."""
-        homes = locations(self._topology, replace(row, handoffs=(), missing=()))
+        homes = locate_fragments(self._topology, replace(row, handoffs=(), missing=()))
         moved = [index for index, home in homes.items() if places.get(index, home) != home]
         return replace(
             row,

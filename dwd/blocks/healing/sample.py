@@ -25,7 +25,7 @@ from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.placement.core.profiles import Kind, Profile, parse_scheme
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.topology import Topology
-from dwd.blocks.reader import contradicts_row, locations
+from dwd.blocks.reader import contradicts_row, locate_fragments
 from dwd.blocks.reports import Reports
 from dwd.blocks.store import estimate_block_memory
 from dwd.meta.catalogue import BlockCatalogue
@@ -135,7 +135,7 @@ class SampleWorker:
         """
         row, scheme = owned.stored, parse_scheme(owned.stored.profile)
         sample = _Sample()
-        for index, device in locations(self._topology, row).items():
+        for index, device in locate_fragments(self._topology, row).items():
             try:
                 fetched = await self._fragments.get(
                     device,

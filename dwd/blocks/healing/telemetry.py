@@ -41,7 +41,9 @@ _PARKED = gauge(
 )
 
 
-def watch_healing(counting: Callable[[], WalkCounts], parked: Callable[[], int], clock: Clock) -> Callable[[], None]:
+def register_healing_gauges(
+    counting: Callable[[], WalkCounts], parked: Callable[[], int], clock: Clock
+) -> Callable[[], None]:
     """Exports the scan counts as gauges, and returns a function that unregisters them."""
     peak_bytes = 0
 

@@ -306,7 +306,7 @@ class Walker:
             walk = shard.refill = self._create_walk(shard, world, full=await self._needs_full_pass(shard, world))
             walk.urgency = min(overflowed)
             overflowed.remove(walk.urgency)
-        if walk.urgency is not None and self._queue.count_at_least(walk.urgency) >= QUEUE_LOW:
+        if walk.urgency is not None and self._queue.count_with_min_urgency(walk.urgency) >= QUEUE_LOW:
             return False
         walk.world = world
         if not await self._scanner.scan_page(walk, PAGE):

@@ -25,5 +25,5 @@ GOAL = Setting(
 
 def policy_of(bucket: BucketRow, settings: Stored) -> Policy:
     """Returns the bucket's storage policy, including its survival goal."""
-    goal = GOAL.of(settings, bucket=bucket.name)
+    goal = GOAL.effective_value(settings, bucket=bucket.name)
     return bucket.policy if goal is Goal.NONE else replace(bucket.policy, goal=goal)

@@ -6,7 +6,7 @@ from collections.abc import Collection
 
 from dwd.base.policy import Policy
 from dwd.base.settings.declaration import TIER
-from dwd.blocks.placement.core.choice import choose
+from dwd.blocks.placement.core.choice import choose_profile
 from dwd.blocks.placement.core.layout import Layout, LayoutDevice
 from dwd.blocks.placement.goals import GOAL, policy_of
 from dwd.blocks.placement.policies import device_domains
@@ -27,6 +27,6 @@ def widths_in_use(view: ControlView, layout: Layout | None, devices: Collection[
         return ()
     topology = view.topology()
     policies = {policy_of(row, topology) for row in view.buckets()}
-    policies.add(Policy(profile=DEFAULT_PROFILE.of(topology), goal=GOAL.of(topology)))
-    domains, tier = device_domains(devices or layout.devices), TIER.of(topology)
-    return tuple(sorted({choose(policy, domains, tier).profile.fragments for policy in policies}))
+    policies.add(Policy(profile=DEFAULT_PROFILE.effective_value(topology), goal=GOAL.effective_value(topology)))
+    domains, tier = device_domains(devices or layout.devices), TIER.effective_value(topology)
+    return tuple(sorted({choose_profile(policy, domains, tier).profile.fragments for policy in policies}))

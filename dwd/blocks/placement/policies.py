@@ -8,7 +8,7 @@ from dataclasses import replace
 from dwd.base.policy import Policy
 from dwd.base.settings.declaration import TIER, Stored
 from dwd.blocks.placement.core import classes
-from dwd.blocks.placement.core.choice import Choice, choose, describe_shortfall
+from dwd.blocks.placement.core.choice import Choice, choose_profile, describe_shortfall
 from dwd.blocks.placement.core.conversion import choose_cheaper_profile, choose_required_profile
 from dwd.blocks.placement.core.domains import Domains, domains_of
 from dwd.blocks.placement.core.layout import Layout
@@ -37,7 +37,7 @@ def class_remote_tier(storage_class: str, stored: Stored) -> str:
 
 def choose_for_layout(policy: Policy, layout: Layout, stored: Stored) -> Choice:
     """Resolves the policy to a profile for this layout. Raises InvalidArgument blocks.unknown_profile."""
-    return choose(policy, layout_domains(layout), TIER.of(stored))
+    return choose_profile(policy, layout_domains(layout), TIER.effective_value(stored))
 
 
 def predict_conversions(loads: Collection[Load], after: Layout) -> tuple[Load, ...]:
@@ -91,4 +91,4 @@ def device_domains(devices: Collection[Located]) -> Domains:
 
 def _get_class_setting(storage_class: str, stored: Stored) -> str:
     setting = CLASS_PLACES.get(storage_class)
-    return (setting and setting.of(stored)) or ""
+    return (setting and setting.effective_value(stored)) or ""

@@ -28,7 +28,7 @@ from dwd.meta.view import ControlView
 BUCKETS_PER_PAGE = 500
 
 
-async def read_holdings(meta: MetaClient, group: GroupId, *, deadline: float) -> list[Holding]:
+async def read_block_counts(meta: MetaClient, group: GroupId, *, deadline: float) -> list[Holding]:
     """Returns a shard's block counts by bucket and scheme, without remote tiers.
 
     Raises Unavailable or DeadlineExceeded.
@@ -54,7 +54,7 @@ async def read_loads(meta: MetaClient, layout: Layout, *, deadline: float) -> tu
     """
     schemes: dict[str, Counter[str]] = {}
     for group in meta.shards():
-        for holding in await read_holdings(meta, group, deadline=deadline):
+        for holding in await read_block_counts(meta, group, deadline=deadline):
             schemes.setdefault(holding.bucket, Counter())[holding.profile] += holding.blocks
     settings, sizes, totals = meta.view.topology(), Counter[str](), Counter[Load]()
     policies = {row.name: policy_of(row, settings) for row in meta.view.buckets()}
@@ -62,7 +62,7 @@ async def read_loads(meta: MetaClient, layout: Layout, *, deadline: float) -> tu
         sizes[held.bucket] += held.stored
     empty = {policy: make_empty_load(policy, layout, settings) for policy in set(policies.values())}
     for bucket, policy in policies.items():
-        own = replace(empty[policy], is_kept=not AUTO_CONVERT.of(settings, bucket=bucket))
+        own = replace(empty[policy], is_kept=not AUTO_CONVERT.effective_value(settings, bucket=bucket))
         counts = schemes.get(bucket) or Counter([own.profile.scheme])
         for scheme, blocks in counts.items():
             is_own = scheme in {own.profile.scheme, scheme_for(own.profile, 0).scheme}
@@ -81,7 +81,7 @@ async def read_bytes_by_profile(meta: MetaClient, layout: Layout, *, deadline: f
 
 def make_empty_load(policy: Policy, layout: Layout, settings: Stored) -> Load:
     """Returns a `Load` of zero bytes, with the profile that the policy gives to new blocks."""
-    auto = replace(policy, tier=policy.tier or TIER.of(settings)) if is_auto(policy) else None
+    auto = replace(policy, tier=policy.tier or TIER.effective_value(settings)) if is_auto(policy) else None
     return Load(profile=choose_for_layout(policy, layout, settings).profile, data_bytes=0, auto=auto)
 
 

@@ -266,7 +266,7 @@ class _Traced(NamedTuple):
 
     @classmethod
     def start_span(cls, operation: str, node: NodeId, device: DeviceId) -> _Traced | None:
-        span = tracing.begin("blocks.fragment")
+        span = tracing.begin_span("blocks.fragment")
         if span is None:
             return None
         span.attributes = {"operation": operation, "peer": hex_id(node), "device": hex_id(device)}

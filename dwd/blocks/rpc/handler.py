@@ -65,7 +65,7 @@ class FragmentHandler:
         """Writes a batch of fragments with the same device and purpose, and returns a response for each."""
         began = self.clock.monotonic()
         try:
-            with self._reserve_bytes(0 if fragments[0].repair else sum(len(f.content) for f in fragments)):
+            with self._reserve_bytes(0 if fragments[0].is_repair else sum(len(f.content) for f in fragments)):
                 failures = await self.local.put_many(fragments, deadline=self.deadline(left_ms))
         except DwError as error:
             failures = [error for _ in fragments]

@@ -26,7 +26,7 @@ from dwd.blocks.placement.topology import DeviceHealth, DeviceView, layout_devic
 from dwd.cluster.decommission.core.goals import describe_lost_goals
 from dwd.cluster.decommission.device_facts import (
     decode_device,
-    encode_device,
+    encode_device_details,
     format_device_name,
     resolve_device_argument,
 )
@@ -101,7 +101,7 @@ class DeviceDrainKind:
             ),
             total=held.bytes,
             unit="bytes",
-            details=encode_device(row, name),
+            details=encode_device_details(row, name),
         )
 
     async def _check_space(self, targets: list[DeviceView], needed_bytes: int, *, force: bool) -> tuple[str, ...]:
@@ -161,7 +161,7 @@ class DeviceDrainKind:
         """
         survey = self._survey
         present = survey.layout()
-        if present is None or AUTOMATIC_LAYOUT.of(survey.meta.view.topology()):
+        if present is None or AUTOMATIC_LAYOUT.effective_value(survey.meta.view.topology()):
             return
         if all(placed.device != device for placed in present.devices):
             return
@@ -239,7 +239,9 @@ class DeviceUndrainKind:
             raise Conflict("device.not_draining", f"{name} is not drained")
         if row.state in FINAL_STATES:
             raise Conflict("device.gone", f"{name} is {row.state.name.lower()}")
-        return JobPlan(steps=("take it back",), lines=(f"{name} accepts data again",), details=encode_device(row, name))
+        return JobPlan(
+            steps=("take it back",), lines=(f"{name} accepts data again",), details=encode_device_details(row, name)
+        )
 
     async def run(self, job: RunningJob) -> None:
         await job.control(SetDeviceDraining(device=decode_device(job.plan)[0], draining=False))

@@ -61,7 +61,7 @@ def format_device_name(topology: Topology, row: DeviceRow) -> str:
     return f"device {hex_id(row.device)} of {node_name(topology, row.node)}"
 
 
-def encode_device(row: DeviceRow, name: str, *, forced: bool = False) -> bytes:
+def encode_device_details(row: DeviceRow, name: str, *, forced: bool = False) -> bytes:
     facts = {"device": hex_id(row.device), "name": name, "forced": forced}
     return json.dumps(facts, separators=(",", ":")).encode()
 

@@ -13,7 +13,7 @@ from dwd.base.units import format_bytes
 from dwd.cluster.decommission.device_drain import count_remaining_data, read_device_row
 from dwd.cluster.decommission.device_facts import (
     decode_device,
-    encode_device,
+    encode_device_details,
     format_device_name,
     is_forced,
     resolve_device_argument,
@@ -58,7 +58,7 @@ class DeviceRetireKind:
                 f"{name} leaves the cluster; its directory can be reused only as a new device, after it is emptied",
             ),
             warnings=warnings,
-            details=encode_device(row, name, forced=refusal is not None),
+            details=encode_device_details(row, name, forced=refusal is not None),
         )
 
     async def _find_refusal(self, row: DeviceRow, name: str) -> SafetyRefused | None:

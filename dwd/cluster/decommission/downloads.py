@@ -15,7 +15,7 @@ from dwd.blocks.pins.messages import AskPins, PinQuery
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.topology import DeviceHealth
-from dwd.blocks.reader import locations
+from dwd.blocks.reader import locate_fragments
 from dwd.cluster.decommission.gather import ASK_SECONDS, Survey
 from dwd.meta.core.shard.queries import QUERY_PAGE_MAX, GcPage
 from dwd.meta.jobs.kinds import RunningJob
@@ -50,7 +50,7 @@ async def wait_for_downloads(
 
 
 def _needs_devices(survey: Survey, row: StoredBlock, leaving: set[DeviceId], *, forced: bool) -> bool:
-    holders = list(locations(survey.topology, row).values())
+    holders = list(locate_fragments(survey.topology, row).values())
     if leaving.isdisjoint(holders):
         return False
     if not forced:

@@ -131,7 +131,7 @@ class UndrainKind:
 
     def _is_placed(self, details: Details) -> bool:
         """Returns whether the layout includes all of the node's devices that accept data, or layouts are manual."""
-        if not AUTOMATIC_LAYOUT.of(self._survey.meta.view.topology()):
+        if not AUTOMATIC_LAYOUT.effective_value(self._survey.meta.view.topology()):
             return True
         layout = self._survey.layout()
         placed = {device.device for device in layout.devices} if layout is not None else set()

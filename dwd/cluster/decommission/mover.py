@@ -11,7 +11,7 @@ from functools import partial
 
 from dwd.base.errors import Conflict, SafetyRefused, Unavailable
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, DeviceId, NodeId
-from dwd.base.units import counted, first_few
+from dwd.base.units import counted, join_first_few
 from dwd.blocks.placement.core.layout import Layout, encode_layout
 from dwd.blocks.placement.core.profiles import COPIES_MAX
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
@@ -105,8 +105,8 @@ class Mover:
     def _describe_votes_blocker(self, left: Sequence[GroupFacts], node: NodeId, name: str) -> str:
         leaderless = [group.name for group in left if not group.leader]
         if leaderless:
-            return f"a leader for {first_few(leaderless, GROUPS_NAMED_MAX)}"
-        blocker = f"{name} to leave {first_few((group.name for group in left), GROUPS_NAMED_MAX)}"
+            return f"a leader for {join_first_few(leaderless, GROUPS_NAMED_MAX)}"
+        blocker = f"{name} to leave {join_first_few((group.name for group in left), GROUPS_NAMED_MAX)}"
         down = [row.name for row in self._survey.meta.view.topology().nodes if _is_other_node_down(row, node)]
         return f"{blocker}; down: {', '.join(down[:GROUPS_NAMED_MAX])}" if down else blocker
 
@@ -120,7 +120,7 @@ class Mover:
         present = self._survey.layout()
         if present is None or all(device.node != node for device in present.devices):
             return
-        if successor is None and AUTOMATIC_LAYOUT.of(topology):
+        if successor is None and AUTOMATIC_LAYOUT.effective_value(topology):
             return
         facts = await self._survey.collect_facts(node)
         row = topology.node(successor) if successor is not None else None
@@ -177,7 +177,9 @@ class Mover:
             return f"node {name}, which is down"
         away = [row.name for row in topology.nodes if _is_other_node_down(row, node)]
         if away:
-            return f"node {away[0]}, which is down" if len(away) == 1 else f"nodes that are down: {first_few(away)}"
+            return (
+                f"node {away[0]}, which is down" if len(away) == 1 else f"nodes that are down: {join_first_few(away)}"
+            )
         spaces = await self._survey.fleet.spaces()
         takers = [view.device for view in self._survey.topology.devices().values() if view.is_placeable]
         if takers and all(device in spaces and spaces[device].free == 0 for device in takers):

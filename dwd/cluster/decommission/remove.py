@@ -15,7 +15,7 @@ from collections.abc import Mapping
 
 from dwd.base.errors import Conflict, InvariantViolation, SafetyRefused
 from dwd.base.ids import hex_id
-from dwd.base.units import first_few
+from dwd.base.units import join_first_few
 from dwd.cluster.decommission.arguments import (
     Details,
     check_departure,
@@ -148,7 +148,7 @@ def warn_of_down_nodes(survey: Survey, leaving: NodeRow) -> tuple[str, ...]:
     if not (down := [row.name for row in others if row.liveness is Liveness.DOWN]):
         return ()
     warning = (
-        f"the supervisor on {first_few(down)} lets {leaving.name} switch releases until the daemon there is "
+        f"the supervisor on {join_first_few(down)} lets {leaving.name} switch releases until the daemon there is "
         f"up again; stop the service there if you do not trust {leaving.name}"
     )
     return (warning,)

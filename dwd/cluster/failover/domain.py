@@ -20,12 +20,12 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
 from dwd.base.json_form import from_json, to_json
 from dwd.base.quantities import parse_duration
-from dwd.base.units import first_few
+from dwd.base.units import join_first_few
 from dwd.cluster.failover.context import CHECK, LocalContext
 from dwd.cluster.failover.core.preflight import Preflight, run_preflight_checks
 from dwd.cluster.failover.history import CANCELLED, DONE, PLAN_CHANGED
 from dwd.meta.core.absences import AbsenceKind, Notice, absence_command, list_absences
-from dwd.meta.core.control.lookup import node_named, zone_named
+from dwd.meta.core.control.lookup import node_named, nodes_in_zone
 from dwd.meta.core.control.rows import Liveness, NodeRow
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.runtime.concurrency import fan_out
@@ -72,7 +72,7 @@ class DomainFailover:
                 f'{self.name} requires a {self._level}; drain must be at most 10m, and return must be "yes"',
                 hint=f"see `dwctl failover {self._level} --help`",
             )
-        rows = (node_named(topology, wanted),) if self._level == "node" else zone_named(topology, wanted)
+        rows = (node_named(topology, wanted),) if self._level == "node" else nodes_in_zone(topology, wanted)
         subject = rows[0].name if self._level == "node" else f"zone {wanted}"
         away = list_absences(topology, FAILOVER)
         if "return" in arguments:
@@ -143,7 +143,7 @@ class DomainFailover:
         if self._level == "zone":
             await self._require_zone_failed_over(job.arguments["zone"])
         busy = await self._list_busy_nodes(details)
-        cut = f"; clients may still be using {first_few(busy, NAMED_MAX)}" if busy else ""
+        cut = f"; clients may still be using {join_first_few(busy, NAMED_MAX)}" if busy else ""
         job.conclude(f"{details.subject} can be shut down; {await self._parts.history.record_outcome(job, DONE)}{cut}")
 
     async def cancelled(self, job: RunningJob) -> None:
@@ -170,7 +170,7 @@ class DomainFailover:
         up.
         """
         topology = await self._parts.read_fresh_topology()
-        if new := [row for row in zone_named(topology, zone) if row.node not in list_absences(topology, FAILOVER)]:
+        if new := [row for row in nodes_in_zone(topology, zone) if row.node not in list_absences(topology, FAILOVER)]:
             message = f"do not shut it down yet: {_join_names(new)} joined zone {zone} during the failover"
             raise Conflict(PLAN_CHANGED, message, hint=f"run `dwctl failover zone {zone}` again")
 
@@ -187,7 +187,7 @@ class DomainFailover:
             await job.report(cursor=b"closed")
         until = self._survey.clock.monotonic() + FINISH_SECONDS
         while (busy := await self._list_busy_nodes(details)) and self._survey.clock.monotonic() < until:
-            await job.report(blocker=f"requests in progress on {first_few(busy, NAMED_MAX)}")
+            await job.report(blocker=f"requests in progress on {join_first_few(busy, NAMED_MAX)}")
             await job.wait(POLL_SECONDS)
 
     async def _list_busy_nodes(self, details: Details) -> list[str]:
@@ -211,4 +211,4 @@ def _find_objection(checks: Preflight, details: Details) -> str:
 
 
 def _join_names(rows: Sequence[NodeRow]) -> str:
-    return first_few(sorted(row.name for row in rows), NAMED_MAX)
+    return join_first_few(sorted(row.name for row in rows), NAMED_MAX)

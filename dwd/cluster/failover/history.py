@@ -104,7 +104,7 @@ class History:
             )
             await self._records.put(zero_padded_name(job.id), more, fence=job.fence)
 
-    async def has_moved(self, job: RunningJob) -> bool:
+    async def has_transfers(self, job: RunningJob) -> bool:
         entry = await self._read_entry(job)
         return entry is not None and entry.groups > 0
 

@@ -17,7 +17,7 @@ from dwd.base.numbers import parse_number
 from dwd.cluster.decommission.core.facts import GroupFacts, group_label, group_name
 from dwd.cluster.decommission.core.quorum import format_group_names
 from dwd.cluster.failover.context import CHECK, LocalContext
-from dwd.cluster.failover.core.successors import best_successors, priority_of, successors
+from dwd.cluster.failover.core.successors import best_successors, list_leader_candidates, priority_of
 from dwd.cluster.failover.history import CANCELLED, DONE, PLAN_CHANGED
 from dwd.meta.core.absences import AbsenceKind, Notice, absence_command
 from dwd.meta.core.control.lookup import node_name, node_named
@@ -79,7 +79,7 @@ class LeaderFailover:
         old, new = node_name(topology, group.leader), node_name(topology, target)
         if target == group.leader:
             raise Conflict("failover.leads_already", f"{new} is already the leader of {group.name}", hint=_SEE)
-        if target not in successors(group, takers):
+        if target not in list_leader_candidates(group, takers):
             raise SafetyRefused(
                 "failover.no_heir", f"{new} is not a voter of {group.name}, or cannot lead right now", hint=_SEE
             )
@@ -97,7 +97,7 @@ class LeaderFailover:
     def _plan_all(self, groups: Sequence[GroupFacts], wanted: str) -> JobPlan:
         row, takers = node_named(self._survey.meta.view.topology(), wanted), self._parts.handing.get_eligible_nodes()
         led = [group for group in groups if group.leader == row.node]
-        if heirless := [group.name for group in led if not successors(group, takers)]:
+        if heirless := [group.name for group in led if not list_leader_candidates(group, takers)]:
             raise SafetyRefused(
                 "failover.last_voter", f"no other voter could lead {format_group_names(heirless)}", hint=_SEE
             )
@@ -127,7 +127,7 @@ class LeaderFailover:
             await parts.handing.try_transfers(
                 job, lambda groups: [move] if _find_leader(groups, move.group) == source else []
             )
-            if await self._find_leader(move.group) == source and not await parts.history.has_moved(job):
+            if await self._find_leader(move.group) == source and not await parts.history.has_transfers(job):
                 raise DwError(
                     "failover.not_taken_over", f"no other voter took over {group_name(move.group)}", hint=_SEE
                 )

@@ -20,7 +20,7 @@ from dwd.cluster.sharding.busy import find_running_backup, jobs_by_shard, shard_
 from dwd.cluster.sharding.core.balancer import ShardBalancer, Situation
 from dwd.cluster.sharding.core.budget import ChangeBudget
 from dwd.cluster.sharding.core.decisions import Decision, DecisionRow, Hold
-from dwd.cluster.sharding.core.rules import WINDOW, rules_of
+from dwd.cluster.sharding.core.rules import WINDOW, read_sharding_rules
 from dwd.cluster.sharding.core.watch import Watch
 from dwd.cluster.sharding.gauges import SHORTEST_REST_SECONDS
 from dwd.cluster.sharding.store import BalancerStore
@@ -53,7 +53,7 @@ class BalancerWorker:
     @property
     def idle_seconds(self) -> float:
         topology = self._meta.view.topology_or_none()
-        length = WINDOW.of(topology) if topology else WINDOW.default
+        length = WINDOW.effective_value(topology) if topology else WINDOW.default
         return max(SHORTEST_REST_SECONDS, self._last_poll + length - self._clock.monotonic())
 
     @property
@@ -63,7 +63,7 @@ class BalancerWorker:
 
     def busy_shard_loads(self) -> dict[GroupId, float]:
         """Returns the operations per second of the shards that are busy enough to affect leader balancing."""
-        least = NOTABLE_SHARE * rules_of(self._meta.view.topology()).operations_limit
+        least = NOTABLE_SHARE * read_sharding_rules(self._meta.view.topology()).operations_limit
         loads = ((group, watch.forecaster.load) for group, watch in self.watches.items())
         return {group: load for group, load in loads if load >= least}
 
@@ -72,7 +72,7 @@ class BalancerWorker:
         leads = self._meta.leads(CONTROL_GROUP) and self._meta.version(CONTROL_GROUP) >= VERSION
         if not leads:
             self._balancer = self._budget = None
-        if now - self._last_poll >= WINDOW.of(self._meta.view.topology()):
+        if now - self._last_poll >= WINDOW.effective_value(self._meta.view.topology()):
             self._last_poll = now
             if leads:
                 await self._balance()
@@ -86,7 +86,7 @@ class BalancerWorker:
         state = Situation(
             now_ms=self._clock.unix_ms(),
             topology=topology,
-            rules=rules_of(topology),
+            rules=read_sharding_rules(topology),
             shards=shards,
             ledger=ledger,
             job=job_name(live[0].job) if live else "",

@@ -42,7 +42,7 @@ class ClaimsWorker:
         if not self._meta.view.topology().shard_map.last_group:
             return UNTIL_CHANGE
         led = filter(self._meta.leads, self._meta.shards())
-        return self._idle_groups.seconds_left(led, self._meta.position, self._clock.monotonic())
+        return self._idle_groups.seconds_until_recheck(led, self._meta.position, self._clock.monotonic())
 
     async def work(self) -> Progress:
         if not self._meta.view.topology().shard_map.last_group:  # no shard was ever split

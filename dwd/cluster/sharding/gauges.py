@@ -33,12 +33,12 @@ class Gauges:
     @property
     def idle_seconds(self) -> float:
         topology = self._meta.view.topology_or_none()
-        length = WINDOW.of(topology) if topology else WINDOW.default
+        length = WINDOW.effective_value(topology) if topology else WINDOW.default
         return max(SHORTEST_REST_SECONDS, self._began + length - self._clock.monotonic())
 
     async def work(self) -> Progress:
         self._collect()
-        now, length = self._clock.monotonic(), WINDOW.of(self._meta.view.topology())
+        now, length = self._clock.monotonic(), WINDOW.effective_value(self._meta.view.topology())
         if now - self._began >= length:
             self._began = now
             for windows in self._windows.values():
@@ -51,7 +51,7 @@ class Gauges:
         Raises Unavailable if this node has no copy of the control state.
         """
         self._collect()
-        length, reports = WINDOW.of(self._meta.view.topology()), []
+        length, reports = WINDOW.effective_value(self._meta.view.topology()), []
         for group, windows in list(self._windows.items()):
             if groups and group not in groups:
                 continue

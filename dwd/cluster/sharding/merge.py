@@ -15,7 +15,7 @@ from dwd.cluster.sharding.resharding import (
     Details,
     Steps,
     backup_warnings,
-    details_of,
+    decode_resharding_details,
     parse_shard_argument,
 )
 from dwd.meta.core.control.commands import SHARD_BUSY
@@ -79,10 +79,10 @@ class MergeKind:
         )
 
     async def run(self, job: RunningJob) -> None:
-        await (self._steps.reserve(job) if job.step_name == RESERVE else self._steps.switch_to_children(job))
+        await (self._steps.begin_resharding(job) if job.step_name == RESERVE else self._steps.switch_to_children(job))
 
     async def verify(self, job: RunningJob) -> None:
-        (left, right), children = details_of(job).parents, await self._steps.verify(job)
+        (left, right), children = decode_resharding_details(job).parents, await self._steps.verify(job)
         job.conclude(f"Shards {left} and {right} were merged into {' and '.join(map(str, children))}.")
 
     async def cancelled(self, job: RunningJob) -> None:

@@ -202,7 +202,7 @@ def _build_plan(topology: Topology, shard: ShardFacts, source: NodeId, target: N
     """Builds the plan of a move. Raises SafetyRefused, or Conflict while the members are changing."""
     group, present, pinned = (
         shard.group,
-        pins.pin_current_members(shard.group, shard.members),
+        pins.make_pin_from_members(shard.group, shard.members),
         find_pinned_members(topology, shard.group),
     )
     settled = pinned.roles == present.roles if pinned else len(shard.voters) == len(present.roles)

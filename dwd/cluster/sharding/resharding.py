@@ -52,7 +52,7 @@ class Details:
     end: bytes
 
 
-def details_of(job: RunningJob) -> Details:
+def decode_resharding_details(job: RunningJob) -> Details:
     return from_json(Details, job.plan.details)
 
 
@@ -91,12 +91,12 @@ class Steps:
             ):
                 raise _busy_error(parent, "is moving to other nodes")
 
-    async def reserve(self, job: RunningJob, cut: bytes = b"") -> None:
+    async def begin_resharding(self, job: RunningJob, cut: bytes = b"") -> None:
         """Records the split or merge in the control group (step RESERVE).
 
         From then on, all parent shards get the first parent's voters, and keep them.
         """
-        parents = details_of(job).parents
+        parents = decode_resharding_details(job).parents
         for parent in parents:
             busy.require_oldest_job(self.meta.view, job.id, parent)
         standings = [await self._require_ready(parent) for parent in parents]
@@ -118,7 +118,7 @@ class Steps:
             topology = self.meta.view.topology()
             if _find_resharding(job, topology) is None:  # this node's copy may be from before the reservation
                 topology = await self.read_topology()
-        if not all(map(topology.shard_map.has_replaced, details_of(job).parents)):
+        if not all(map(topology.shard_map.has_replaced, decode_resharding_details(job).parents)):
             raise Conflict("shard.called_off", "the operation was aborted; nothing was changed", hint="start it again")
 
     async def wait_for_trim(self, job: RunningJob) -> None:
@@ -142,14 +142,14 @@ class Steps:
 
         The first of these shards may since have been merged with its left neighbor.
         """
-        details, ranges = details_of(job), (await self.read_topology()).shard_map.ranges
+        details, ranges = decode_resharding_details(job), (await self.read_topology()).shard_map.ranges
         first = max(span.start for span in ranges if span.start <= details.start)
         return [span.group for span in ranges if first <= span.start < details.end]
 
     async def verify(self, job: RunningJob) -> list[GroupId]:
         """Checks that the new shards have replaced the old ones and respond to reads. Returns the new shards."""
         children = await self.list_children(job)
-        if set(children) & set(details_of(job).parents):
+        if set(children) & set(decode_resharding_details(job).parents):
             raise Conflict(
                 "shard.not_replaced", "the shard map still contains the old shard", hint="start the job again"
             )

@@ -17,7 +17,7 @@ from dwd.cluster.sharding.resharding import (
     Details,
     Steps,
     backup_warnings,
-    details_of,
+    decode_resharding_details,
     parse_shard_argument,
 )
 from dwd.meta.core.shard.queries import GetCounts
@@ -70,7 +70,9 @@ class SplitKind:
 
     async def run(self, job: RunningJob) -> None:
         if job.step_name == RESERVE:
-            await self._steps.reserve(job, await self._choose_split_key(job.arguments, details_of(job).parents[0]))
+            await self._steps.begin_resharding(
+                job, await self._choose_split_key(job.arguments, decode_resharding_details(job).parents[0])
+            )
         elif job.step_name == SWITCH:
             await self._steps.switch_to_children(job)
         else:
@@ -79,11 +81,13 @@ class SplitKind:
     async def verify(self, job: RunningJob) -> None:
         children = await self._steps.verify(job)
         if len(children) != 2:  # the job was paused, and others have split or merged the children
-            return job.conclude(f"Shard {details_of(job).parents[0]} was split, and the new shards have changed since.")
+            return job.conclude(
+                f"Shard {decode_resharding_details(job).parents[0]} was split, and the new shards have changed since."
+            )
         span = self._steps.meta.view.topology().shard_map.span_of(children[-1])
         at = "" if span is None else f" at {key_text(span[0])}"
         return job.conclude(
-            f"Shard {details_of(job).parents[0]} was split{at} into {' and '.join(map(str, children))}."
+            f"Shard {decode_resharding_details(job).parents[0]} was split{at} into {' and '.join(map(str, children))}."
         )
 
     async def cancelled(self, job: RunningJob) -> None:

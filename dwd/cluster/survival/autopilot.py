@@ -74,7 +74,7 @@ class Autopilot:
             return Progress.IDLE
         if self._waiting_since is None:
             self._waiting_since = now
-        settled = now - self._waiting_since >= min(SETTLE_SECONDS, GRACE.of(self._meta.view.topology()))
+        settled = now - self._waiting_since >= min(SETTLE_SECONDS, GRACE.effective_value(self._meta.view.topology()))
         due = [node.row for node in self._list_dead() if not node.waits_for] if settled else []
         for row in due[:PLANNED_MAX]:
             self._waiting_since = now

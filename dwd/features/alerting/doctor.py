@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import field
 
 from dwd.base.frozen import frozen
-from dwd.base.units import counted, first_few
+from dwd.base.units import counted, join_first_few
 from dwd.features.alerting.engine.core.outbox import count_dead_letters
 from dwd.features.alerting.wiring import alert_service
 from dwd.features.context import FeatureContext
@@ -50,7 +50,7 @@ def no_alert_channel(facts: Facts) -> Iterator[DoctorFinding]:
             "dwctl alert channels add pager pagerduty --secret-file key.txt",
         )
     elif alerting.unheard:
-        evidence = f"no channel receives the critical alerts of {first_few(alerting.unheard, 3)}"
+        evidence = f"no channel receives the critical alerts of {join_first_few(alerting.unheard, 3)}"
         yield warning("cluster", evidence, "dwctl alert channels list")
 
 

@@ -134,9 +134,11 @@ def _choose_period(rule: Rule) -> int:
 
 
 def _add_node_states(readings: Readings, *, new_leader: bool) -> Readings:
-    members, reporting = MEMBER_DOWN.values(readings), LEADERLESS.values(readings)
+    members, reporting = MEMBER_DOWN.latest_values(readings), LEADERLESS.latest_values(readings)
     unready = (
-        key for key, seconds in UPTIME.values(readings).items() if seconds < SETTLE_SECONDS or key not in reporting
+        key
+        for key, seconds in UPTIME.latest_values(readings).items()
+        if seconds < SETTLE_SECONDS or key not in reporting
     )
     return replace(
         readings,

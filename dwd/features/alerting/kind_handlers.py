@@ -87,8 +87,8 @@ class ChannelHandler(Handler[ChannelEntry]):
 
     async def read(self) -> dict[str, ChannelEntry]:
         store = ChannelStore(meta=self.context.meta, clock=self.context.clock, ring=self.context.keyring())
-        self._names = {channel.name for channel in store.known()}
-        return {channel.name: _describe_channel(*store.decrypt_cached(channel.name)) for channel in store.known()}
+        self._names = {channel.name for channel in store.list_local()}
+        return {channel.name: _describe_channel(*store.decrypt_cached(channel.name)) for channel in store.list_local()}
 
     def normalize(self, name: str, wanted: ChannelEntry, current: ChannelEntry | None) -> ChannelEntry:
         is_same = current and (current.kind, current.email.user) == (wanted.kind, wanted.email.user)

@@ -67,15 +67,8 @@ def alert_service(context: FeatureContext) -> AlertService:
     election_seconds = raft.election_ticks * raft.tick_ms / 1000
     quorum = ControlQuorum(context.node, host, meta, clocks, clock, election_seconds=election_seconds)
     dispatch = partial(workers.wake, NotificationDispatcher.name)
-    evaluation = Evaluation(
-        store,
-        Evaluator(cluster_history(context), clock),
-        config=config,
-        leads=leads,
-        on_round=dispatch,
-        clock=clock,
-        rng=rng,
-    )
+    evaluator = Evaluator(cluster_history(context), clock)
+    evaluation = Evaluation(store, evaluator, config=config, leads=leads, on_round=dispatch, clock=clock, rng=rng)
     dispatcher = NotificationDispatcher(
         store, channels, context.tasks, tenure=evaluation.tenure, on_done=dispatch, rng=rng
     )
@@ -100,7 +93,8 @@ def alert_service(context: FeatureContext) -> AlertService:
 
     context.stack.callback(host.watch(CONTROL_GROUP, lambda *_: workers.wake(evaluation.name)))
     context.stack.callback(meta.view.watch(begin_if_due, frozenset({Part.TOPOLOGY})))  # a new version touches it
-    context.stack.enter_context(gauges.export_gauges(lambda: store.last if evaluation.tenure() else None, channels))
+    exported = gauges.export_gauges(lambda: store.last_state if evaluation.tenure() else None, channels)
+    context.stack.enter_context(exported)
     return AlertService(
         store=store, config=config, unix_ms=host.unix_ms, quorum=quorum, evaluation=evaluation, quorum_loss=quorum_loss
     )

@@ -16,7 +16,7 @@ from pydantic import SecretStr, ValidationError
 
 from dwd.api.admin.kinds.handler import Call, Handler, InvalidField
 from dwd.api.plugins.access import PREFIX
-from dwd.api.plugins.registry import METHODS, require_method
+from dwd.api.plugins.registry import METHODS, require_may_call
 from dwd.base.cluster_file.problems import PROBLEMS_MAX, SCHEMA_HINT, KeyPath, Problem, explain_errors, suggest
 from dwd.base.errors import AlreadyExists, Busy, Conflict, InvalidArgument, NotFound, SafetyRefused
 from dwd.base.frozen import frozen
@@ -66,7 +66,7 @@ class Planner:
                 hint = suggest(section, self._handlers)
                 raise InvalidArgument("config.invalid", f"unknown section {section[:64]!r}", hint=hint)
             handler = self._handlers[section]
-            require_method(self._role, PREFIX + handler.read_method)
+            require_may_call(self._role, PREFIX + handler.read_method)
             async for name, entry in iter_yielding(sorted((await self._read(section)).items())):
                 document.setdefault(section, {})[name] = find_format(handler.model).export(section, name, entry)
         return document
@@ -94,7 +94,7 @@ class Planner:
 
     async def _plan_puts(self, section: str, entries: Mapping[str, Any]) -> None:
         handler, calls = self._handlers[section], {}
-        require_method(self._role, PREFIX + handler.read_method)
+        require_may_call(self._role, PREFIX + handler.read_method)
         stored, entry_format = await self._read(section), find_format(handler.model)
         async for name, value in iter_yielding(entries.items()):
             with self._collect_problems(section, name):

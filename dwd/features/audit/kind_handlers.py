@@ -7,7 +7,7 @@ from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Name
 from dwd.api.admin.remotes import check_authority
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import CONTROL_GROUP
-from dwd.features.audit.api.siem import check_identity
+from dwd.features.audit.api.siem import check_client_certificate
 from dwd.features.audit.siem.core.sinks import OVER_SYSLOG, Sink, SinkKind, validate_sink, vendor_port
 from dwd.features.audit.siem.delivery import with_message_size
 from dwd.features.audit.siem.store import SINKS_MAX, SinkStore
@@ -63,7 +63,7 @@ class SinkHandler(Handler[SinkEntry]):
             check_authority(authority)
         if wanted.kind in OVER_SYSLOG and secret:
             with attribute_errors_to("secret"):
-                await check_identity(secret)
+                await check_client_certificate(secret)
         fields = {**dict(wanted), "name": name, "authority": authority, "secret": secret, "replace": bool(current)}
         return [Call("Siem/AddSink", fields)]
 

@@ -11,7 +11,7 @@ from dwd.base.clock import Clock
 from dwd.features.audit.recording import metrics
 from dwd.features.audit.recording.context import AuditContext
 from dwd.features.audit.recording.core.space import Limit
-from dwd.features.audit.recording.hook.jobs import record_job_first
+from dwd.features.audit.recording.hook.jobs import record_job_start
 from dwd.features.audit.recording.hook.levels import Levels
 from dwd.features.audit.recording.hook.request_auditor import RequestAuditor
 from dwd.features.audit.recording.ports import AuditLog
@@ -34,7 +34,7 @@ def start(context: FeatureContext) -> None:
     hook = install_audit_hook(middleware, context.get(AuditContext).recorder, meta.view, clock, quota.limit)
     context.workers.add(context.stack.enter_context(hook))
     middleware.checks.append(partial(guard_audit_archive, meta.view))
-    middleware.admin_checks.append(partial(record_job_first, middleware))
+    middleware.admin_checks.append(partial(record_job_start, middleware))
 
 
 def workers(context: FeatureContext) -> tuple[Worker, ...]:
@@ -61,7 +61,7 @@ def install_audit_hook(
     middleware.witness = auditor
     middleware.quotas.append(auditor.require_space)
     middleware.observers.append(auditor.observe)
-    middleware.demands.append(lambda request: levels.of(view.topology(), request.bucket))
+    middleware.demands.append(lambda request: levels.get_level(view.topology(), request.bucket))
     try:
         yield auditor
     finally:

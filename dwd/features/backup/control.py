@@ -25,7 +25,7 @@ from dwd.features.backup.core.saved_control import (
     SavedRemote,
     SavedUser,
 )
-from dwd.features.backup.saved_kinds import collect_record_rules, collect_saved_records
+from dwd.features.backup.saved_kinds import collect_record_rules, collect_saved_kinds
 from dwd.meta.core.control.backup_rules import LeftOut, Saved
 from dwd.meta.core.control.commands import Holder
 from dwd.meta.core.control.iam.entities import Entity
@@ -45,7 +45,7 @@ FRAMEWORKS = frozenset(switch.name for switch in ENABLED.values())
 _MIRROR = "bucket.mirror"
 
 
-async def save_control(dr: DrContext, scope: Scope) -> SavedControl:
+async def snapshot_control(dr: DrContext, scope: Scope) -> SavedControl:
     """Returns the control state, including every change acknowledged before the call. Raises metadata read errors.
 
     The scope of one bucket holds that bucket, its owner's name and the names of the named keys. It holds no secret,
@@ -76,16 +76,16 @@ async def save_control(dr: DrContext, scope: Scope) -> SavedControl:
         settings=tuple(portable[""]),
         deleted_buckets=tuple((name, tuple(own)) for name, own in portable.items() if name and not view.bucket(name)),
         local_settings=tuple(local),
-        records=await save_records(dr),
+        records=await snapshot_records(dr),
         remotes=tuple(_save_remote(dr, row) for row in remotes.remotes),
     )
 
 
-async def save_records(dr: DrContext) -> SavedRecords:
+async def snapshot_records(dr: DrContext) -> SavedRecords:
     """Returns the records to back up, from this node's copy of the control state."""
     _ = await load_kinds()
     records, left_out = list[SavedRecord](), list(_list_omissions(dr.meta.view))
-    for kind, rule in collect_saved_records().items():
+    for kind, rule in collect_saved_kinds().items():
         async for row in iter_local_records(dr, kind):
             try:
                 records.append(decrypt_record(dr, row, rule))
@@ -176,19 +176,19 @@ async def _save_user(dr: DrContext, row: UserRow) -> SavedUser:
             access_key=key.access_key,
             secret=ring.open(key.sealed_secret, context=access_keys.secret_context(key.access_key)),
             standing=key.standing,
-            iam=tuple(view.iam(Entity.KEY, key.access_key).items()),
+            iam=tuple(view.iam_attributes(Entity.KEY, key.access_key).items()),
         )
         for key in listing.keys
         if view.access_key(key.access_key).key is not None
     )
-    quota, iam = view.quota(Holder.USER, row.name), tuple(view.iam(Entity.USER, row.name).items())
+    quota, iam = view.quota(Holder.USER, row.name), tuple(view.iam_attributes(Entity.USER, row.name).items())
     return SavedUser(name=row.name, admin=row.admin, standing=row.standing, quota=quota, keys=keys, iam=iam)
 
 
 def _save_entities(view: ControlView) -> Iterator[SavedEntity]:
     for kind in Entity:
         for name in view.iam_names(kind):
-            if attributes := view.iam(kind, name):
+            if attributes := view.iam_attributes(kind, name):
                 yield SavedEntity(kind=kind, name=name, iam=tuple(attributes.items()))
 
 

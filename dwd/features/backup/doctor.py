@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from dwd.base.frozen import frozen
-from dwd.base.units import first_few, format_duration
+from dwd.base.units import format_duration, join_first_few
 from dwd.features.backup.api.backups import describe_policies
 from dwd.features.backup.context import dr_context
 from dwd.features.context import FeatureContext
@@ -55,7 +55,7 @@ def no_backup(facts: Facts) -> Iterator[DoctorFinding]:
     if not covered:
         yield warning("cluster", f"no backup policy covers the cluster's objects ({facts.objects:,})", command)
     elif "" not in covered and left_out:
-        yield advice("cluster", f"no backup policy covers the buckets {first_few(left_out)}", command)
+        yield advice("cluster", f"no backup policy covers the buckets {join_first_few(left_out)}", command)
 
 
 @check(
@@ -96,7 +96,7 @@ def check_metadata_copy(facts: Facts) -> Iterator[DoctorFinding]:
         evidence = "; ".join([late if status.has_copy else "no writable device has a copy", *status.errors])
         yield critical(facts.asked, evidence, "dwctl device list")
     elif status.errors:
-        yield warning(facts.asked, f"cannot write a copy to {first_few(status.errors)}", "dwctl device list")
+        yield warning(facts.asked, f"cannot write a copy to {join_first_few(status.errors)}", "dwctl device list")
 
 
 CHECKS = FeatureChecks(

@@ -23,7 +23,7 @@ from dwd.base.errors import DwError
 from dwd.features.backup.api.backups import build_policy_settings
 from dwd.features.backup.capture.policies import POLICIES_MAX, check_policy, schedule_name
 from dwd.features.backup.catalogue.entries import Policy, check_name, policies, repos
-from dwd.features.backup.catalogue.lookup import open_named, open_target_at, parse_location, require_repo
+from dwd.features.backup.catalogue.lookup import open_named_repo, open_target_at, parse_location, require_repo
 from dwd.features.backup.context import dr_context
 from dwd.features.backup.core.saved import Scope
 from dwd.features.backup.core.timetable import Timetable
@@ -148,7 +148,7 @@ class RepositoryHandler(Handler[RepositoryEntry]):
     async def _read_target(self, name: str) -> dict[str, Any]:
         try:
             async with asyncio.timeout(OPEN_SECONDS):
-                return _describe_target(await open_named(self._dr, name))
+                return _describe_target(await open_named_repo(self._dr, name))
         except (DwError, TimeoutError):
             self.warnings.append(f"repository {name} cannot be opened, so exports omit its recipients and lock_days")
             return {}

@@ -8,22 +8,22 @@ from dwd.meta.core.control.backup_rules import LeftOut, Saved
 
 
 def collect_table_rules() -> dict[str, Saved | LeftOut]:
-    return {name: rule for kinds in KINDS.all() for kind in kinds for name, rule in kind.tables.items()}
+    return {name: rule for kinds in KINDS.load_all() for kind in kinds for name, rule in kind.tables.items()}
 
 
 def collect_record_rules() -> dict[str, Saved | LeftOut]:
-    return {name: rule for kinds in KINDS.all() for kind in kinds for name, rule in kind.records.items()}
+    return {name: rule for kinds in KINDS.load_all() for kind in kinds for name, rule in kind.records.items()}
 
 
-def collect_saved_records() -> dict[str, Saved]:
+def collect_saved_kinds() -> dict[str, Saved]:
     """Returns the kinds of record that backups hold, in a fixed order, with paused records last."""
     saved = {name: rule for name, rule in collect_record_rules().items() if isinstance(rule, Saved)}
     return {name: saved[name] for name in sorted(saved, key=lambda name: (name == PAUSED, name))}
 
 
-def saved_kind(path: str) -> Saved | None:
+def find_backup_rule(path: str) -> Saved | None:
     """Returns the rule for backing up the record at `path`, or None if this release does not back it up."""
-    return next((rule for name, rule in collect_saved_records().items() if path.startswith(f"{name}/")), None)
+    return next((rule for name, rule in collect_saved_kinds().items() if path.startswith(f"{name}/")), None)
 
 
 def describe_manual_step(name: str) -> str:

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from functools import partial
 
 from dwd.features.backup.context import DrContext, dr_context
-from dwd.features.backup.usage import has_restores, runs_restore, starts_from_backup
+from dwd.features.backup.usage import has_restores, is_restore_running, starts_from_backup
 from dwd.features.context import FeatureContext
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.rows import ObjectRow
@@ -40,7 +40,7 @@ def start(context: FeatureContext) -> None:
         why = lazy.load_now("dwd.features.backup.restore.progress:why_not_ready")(dr) if is_pending else ""
         return why or ("this cluster has not been restored yet" if was_ordered and starts_from_backup(context) else "")
 
-    context.health.add_ready("restore", why_not_ready)
+    context.health.add_readiness_check("restore", why_not_ready)
 
 
 class LazyRestores:
@@ -51,7 +51,7 @@ class LazyRestores:
 
     def are_running(self) -> bool:
         """Returns whether a restore job is running."""
-        return runs_restore(self._context)
+        return is_restore_running(self._context)
 
     async def find(self, row: BucketRow, key: str, version: int, *, deadline: float) -> RemoteSource | None:
         restores = await self._load()
@@ -83,5 +83,5 @@ async def _retain_bucket_key(dr: DrContext, row: BucketRow, deadline: float) -> 
 
 async def lacks_directory(dr: DrContext, kind: str, arguments: Mapping[str, str]) -> bool:
     """Returns whether the job needs a repository directory that this node has not mounted."""
-    reference = "dwd.features.backup.catalogue.lookup:lacks_directory"
+    reference = "dwd.features.backup.catalogue.lookup:is_repo_unmounted"
     return kind.startswith("backup.") and await (await lazy.load(reference))(dr, arguments)

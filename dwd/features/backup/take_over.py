@@ -16,7 +16,7 @@ from dwd.base.json_form import from_json, to_json
 from dwd.features.backup import schedules
 from dwd.features.backup.capture.policy_cursors import RUN_KIND
 from dwd.features.backup.catalogue.entries import POLICY_KIND, REPO_KIND, Policy, Repo, policies, repos
-from dwd.features.backup.catalogue.lookup import find_truncation_warnings, open_named, open_target_at, require_repo
+from dwd.features.backup.catalogue.lookup import find_truncation_warnings, open_named_repo, open_target_at, require_repo
 from dwd.features.backup.core.saved_control import SavedRecord
 from dwd.features.backup.maintenance.registry import record_archive_ends, remove_repo
 from dwd.features.backup.maintenance.status import PRUNE
@@ -88,7 +88,7 @@ class TakeOverKind:
             await self._resume(job)
         else:
             for record in await records.list_paused_records(self._dr):
-                await records.discard(job, record)
+                await records.discard_paused_record(job, record)
 
     async def verify(self, job: RunningJob) -> None:
         if held := records.paused_summary(record.path for record in await records.list_paused_records(self._dr)):
@@ -117,7 +117,7 @@ class TakeOverKind:
             with suppress(AlreadyExists):
                 await job.control(command)
         for record in await records.list_paused_records(self._dr, Resumed.ON_CONNECT):
-            await records.resume(self._dr, job, record)
+            await records.resume_paused_record(self._dr, job, record)
 
     async def _claim(self, job: RunningJob) -> None:
         """Takes over the repository, and registers it under the name that the saved policies use."""
@@ -132,7 +132,7 @@ class TakeOverKind:
                     location = self._choose_location(saved.location, attached.value.location)
                     await self._become_writer(location, secret)
                     repo = replace(saved, location=location, added_unix_ms=dr.clock.unix_ms())
-                    await records.resume(dr, job, replace(record, body=to_json(repo)))
+                    await records.resume_paused_record(dr, job, replace(record, body=to_json(repo)))
         others = [entry async for entry in repos(dr).each() if entry.name != name and not entry.value.read_only]
         if any(repos(dr).decrypt_secret(entry) == secret for entry in others):
             await remove_repo(dr, name)
@@ -166,7 +166,11 @@ class TakeOverKind:
             if task and task not in tasks:
                 tasks.append(task)
                 await job.report(cursor=_encode_tasks(tasks), flush=True)
-            await (records.resume(self._dr, job, resumed) if resumed else records.discard(job, record))
+            await (
+                records.resume_paused_record(self._dr, job, resumed)
+                if resumed
+                else records.discard_paused_record(job, record)
+            )
         ends = await self._record_archive_ends(tasks)
         names = [entry.name async for entry in policies(self._dr).each()]
         for name in names:
@@ -191,7 +195,7 @@ class TakeOverKind:
         dr, lines = self._dr, list[str]()
         for name in [record.name async for record in repos(dr).each() if not record.value.read_only]:
             try:
-                repository = await open_named(dr, name)
+                repository = await open_named_repo(dr, name)
                 tasks[:0] = await find_truncation_warnings(dr, name, Reader(repository))
                 ends = await record_archive_ends(dr, name, repository)
             except DwError as error:

@@ -12,11 +12,11 @@ def starts_from_backup(context: Any) -> bool:
     return portable.exists(context.paths.restore_order)
 
 
-def runs_restore(context: Any) -> bool:
+def is_restore_running(context: Any) -> bool:
     jobs = context.meta.view.live_jobs()
     return bool(jobs) and any(job.kind == "backup.restore" for job in jobs)
 
 
 def has_restores(context: Any) -> bool:
     """Returns whether a restore is running, pending or unfinished, or has left something paused."""
-    return runs_restore(context) or has_records("restore.attempt", "restore.pending", "restore.paused")(context)
+    return is_restore_running(context) or has_records("restore.attempt", "restore.pending", "restore.paused")(context)

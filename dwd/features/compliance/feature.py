@@ -12,7 +12,7 @@ from dwd.features.compliance.usage import is_in_use, should_watch_settings
 from dwd.meta.core.control.rows import Role
 from dwd.net.middleware.request import Effect
 
-_WORKERS = "dwd.features.compliance.startup:workers"
+_WORKERS = "dwd.features.compliance.startup:build_compliance_workers"
 
 FEATURE = Feature(
     name="compliance",
@@ -101,7 +101,11 @@ FEATURE = Feature(
         WorkerSpec("compliance.settings", _WORKERS, should_watch_settings),
         WorkerSpec("compliance.checks", _WORKERS, is_in_use, calls_listeners=True),
         WorkerSpec("compliance.ends", "dwd.features.compliance.startup:build_protection_workers"),
-        WorkerSpec("compliance.reviews", "dwd.features.compliance.reports.wiring:workers", has_records("review.head")),
+        WorkerSpec(
+            "compliance.reviews",
+            "dwd.features.compliance.reports.wiring:build_review_workers",
+            has_records("review.head"),
+        ),
     ),
     settings=(*ENABLED.values(), ALLOWED_NUMBERS, DETECT_PERCENT, INCIDENT_SILENCE, LOGOFF, REVIEW_INTERVAL),
     admin_only=("classes.", "compliance."),

@@ -7,7 +7,7 @@ import re
 from dwd.base.settings.declaration import Level, Setting
 from dwd.base.settings.kinds import Duration, Kind, OrWord, Whole
 from dwd.base.units import DAY_SECONDS
-from dwd.base.validation.fields import Refusal, TextField, declare
+from dwd.base.validation.fields import Refusal, TextField, register_field
 from dwd.base.validation.names import NAME_CHARACTERS_MAX
 from dwd.base.validation.rules import length_rule, pattern_rule
 
@@ -74,7 +74,7 @@ INCIDENT_SILENCE = Setting(
     default=7 * DAY_SECONDS,
     affects="Maximum time without an update to an open incident before the check `operations.incidents` is violated.",
 )
-PERSON = declare(
+PERSON = register_field(
     TextField(
         name="compliance.person",
         about=(

@@ -17,7 +17,7 @@ from dwd.features.audit.recording.context import AuditContext
 from dwd.features.compliance import metrics
 from dwd.features.compliance.classification.audit_levels import required_level
 from dwd.features.compliance.enforcement.ended_protections import EndedProtections
-from dwd.features.compliance.enforcement.guards import refuse_signature_v2, switches_of
+from dwd.features.compliance.enforcement.guards import get_enabled_frameworks, refuse_signature_v2
 from dwd.features.compliance.enforcement.repairs import settings_repairs
 from dwd.features.compliance.settings import LOGOFF
 from dwd.features.compliance.usage import is_in_use, key_ages
@@ -42,7 +42,9 @@ async def start(context: FeatureContext) -> None:
         middleware.checks.append(partial(refuse_signature_v2, view))
     middleware.checks.append(partial(_enforce, context))
     middleware.checks.append(
-        lambda request: ages.check(request) if CheckId.KEY_AGE in switches_of(view).checks_for(request.bucket) else None
+        lambda request: (
+            ages.check(request) if CheckId.KEY_AGE in get_enabled_frameworks(view).checks_for(request.bucket) else None
+        )
     )
     context.get(JobRunner).missing_right = partial(_find_missing_grant, context)
     context.get(StateChecker).on_wrong.append(settings_repairs(context).record_corruption)
@@ -56,7 +58,7 @@ def export_gauges(context: FeatureContext) -> None:
     context.stack.callback(metrics.UNREVIEWED.watch(partial(_count_unreviewed, context)))
 
 
-async def workers(context: FeatureContext) -> tuple[Worker, ...]:
+async def build_compliance_workers(context: FeatureContext) -> tuple[Worker, ...]:
     compliance: ComplianceContext = await context.build(COMPLIANCE)
     return compliance.sessions, compliance.watch, compliance.worker
 
@@ -68,7 +70,9 @@ def build_protection_workers(context: FeatureContext) -> tuple[Worker, ...]:
 def logoff_seconds(context: FeatureContext) -> float:
     """Returns how long a session may be idle, or infinity if no enabled framework requires a limit."""
     view = context.meta.view
-    return LOGOFF.of(view.topology()) if CheckId.LOGOFF in switches_of(view).anywhere else math.inf
+    return (
+        LOGOFF.effective_value(view.topology()) if CheckId.LOGOFF in get_enabled_frameworks(view).anywhere else math.inf
+    )
 
 
 def _get_if_loaded(context: FeatureContext) -> ComplianceContext | None:
@@ -78,7 +82,7 @@ def _get_if_loaded(context: FeatureContext) -> ComplianceContext | None:
 def _enforce(context: FeatureContext, request: Request) -> Awaitable[None] | None:
     if compliance := _get_if_loaded(context):
         return compliance.enforcer.check(request)
-    return _load_and_enforce(context, request) if switches_of(context.meta.view).scopes else None
+    return _load_and_enforce(context, request) if get_enabled_frameworks(context.meta.view).scopes else None
 
 
 async def _load_and_enforce(context: FeatureContext, request: Request) -> None:
@@ -88,10 +92,10 @@ async def _load_and_enforce(context: FeatureContext, request: Request) -> None:
 
 
 async def _find_missing_grant(context: FeatureContext, job: JobRow) -> str:
-    if CheckId.PURPOSE not in switches_of(context.meta.view).anywhere:
+    if CheckId.PURPOSE not in get_enabled_frameworks(context.meta.view).anywhere:
         return ""
     compliance: ComplianceContext = await context.build(COMPLIANCE)
-    return compliance.safeguards.missing_grant(job)
+    return compliance.safeguards.describe_missing_grant(job)
 
 
 def _count_violations(context: FeatureContext) -> Reading:

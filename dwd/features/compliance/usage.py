@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from dwd.api.config import S3, SignatureV2
 from dwd.api.plugins.feature import has_records
 from dwd.features.compliance.classification.crypto import KeyAges
-from dwd.features.compliance.enforcement.guards import switches_of
+from dwd.features.compliance.enforcement.guards import get_enabled_frameworks
 
 if TYPE_CHECKING:
     from dwd.features.context import FeatureContext
@@ -17,7 +17,7 @@ _has_state = has_records("compliance.baseline", "compliance.drift", "compliance.
 
 def is_in_use(context: FeatureContext) -> bool:
     """Returns whether a framework is enabled, or records from an earlier one must still be monitored or closed."""
-    return bool(switches_of(context.meta.view).scopes) or _has_state(context)
+    return bool(get_enabled_frameworks(context.meta.view).scopes) or _has_state(context)
 
 
 def should_watch_settings(context: FeatureContext) -> bool:

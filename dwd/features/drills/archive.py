@@ -59,7 +59,7 @@ class Archive:
             await self._verdicts.put(report.scenario, report.trend_point(), fence=job.fence)
         await self._reports.put(f"{report.scenario}/{zero_padded_name(job.id)}", report, fence=job.fence)
 
-    def verdicts(self) -> dict[str, Point]:
+    def latest_results(self) -> dict[str, Point]:
         """Returns the result of each scenario's latest drill, ignoring drills that were stopped.
 
         It reads this node's copy of the control group.

@@ -11,7 +11,7 @@ from dwd.features.backup.context import DrContext
 from dwd.features.drills.core.spec import KIND
 from dwd.features.drills.injections import INJECTION_KIND, injections, revert_abandoned_faults
 from dwd.features.drills.scratch.directory import find_abandoned_directories
-from dwd.features.drills.scratch.reaper import clear
+from dwd.features.drills.scratch.reaper import destroy_scratch_directory
 from dwd.meta.core.control.job_rows import JobRow, JobWish
 from dwd.meta.core.control.jobs import JOBS_LIVE_MAX
 from dwd.runtime.worker import Progress
@@ -64,7 +64,7 @@ class Janitor:
         dr = self._dr
         if not self._swept:
             for root in find_abandoned_directories(dr.scratch):
-                await asyncio.to_thread(clear, root)
+                await asyncio.to_thread(destroy_scratch_directory, root)
             self._swept = True
         if dr.meta.leads(CONTROL_GROUP) and dr.meta.view.has_records(INJECTION_KIND):
             await revert_abandoned_faults(dr)

@@ -12,7 +12,7 @@ from dwd.api.plugins.access import ADMIN, OPERATE, READ, RUNNING
 from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records
 from dwd.features.alerting.points import ALERT_RULES
 
-_WORKERS = "dwd.features.drills.wiring:workers"
+_WORKERS = "dwd.features.drills.wiring:build_drill_workers"
 
 
 @cache

@@ -19,7 +19,7 @@ from dwd.base.ids import job_name
 from dwd.base.json_form import from_json, to_json
 from dwd.base.slo.objectives import Indicator
 from dwd.features.backup.catalogue import repo_lock
-from dwd.features.backup.catalogue.entries import Depth, Outcome, VerifyResult, verify_results
+from dwd.features.backup.catalogue.entries import Depth, Outcome, VerifyResult, verification_records
 from dwd.features.backup.context import DrContext
 from dwd.features.drills.archive import Archive
 from dwd.features.drills.canaries import Canaries
@@ -252,7 +252,9 @@ class DrillKind:
             report = with_revert_result(report, done=await self._revert_faults(job))
         report = replace(report, ended_unix_ms=dr.clock.unix_ms())
         if report.scenario == "full-restore" and report.result in _OUTCOMES:
-            await verify_results(dr, report.repo).put(Depth.RESTORE, _build_verify_result(job, report), fence=job.fence)
+            await verification_records(dr, report.repo).put(
+                Depth.RESTORE, _build_verify_result(job, report), fence=job.fence
+            )
         if report.result is not Result.STOPPED:
             figures = {Indicator.DRILL_RTO: report.longer_rto(), Indicator.DRILL_RPO: report.rpo}
             await count_drill(dr.meta, dr.clock, job=report.job, scenario=report.scenario, figures=figures)

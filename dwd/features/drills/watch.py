@@ -50,7 +50,7 @@ class DrillWatch:
     async def work(self) -> Progress:
         self._failed, self._overdue = [], []
         if self._dr.meta.leads(CONTROL_GROUP):
-            last = self._archive.verdicts()
+            last = self._archive.latest_results()
             self._failed = [
                 (float(point.result is not Result.PASSED), {"scenario": name}) for name, point in last.items()
             ]

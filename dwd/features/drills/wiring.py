@@ -31,6 +31,6 @@ def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
     return (DrillKind(dr, lambda spec: (live if spec.live else scratch)[spec.scenario], fleet.troubles),)
 
 
-def workers(context: FeatureContext) -> tuple[Worker, ...]:
+def build_drill_workers(context: FeatureContext) -> tuple[Worker, ...]:
     dr = dr_context(context)
     return Canaries(dr), Janitor(dr), DrillWatch(dr)

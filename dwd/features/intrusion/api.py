@@ -165,7 +165,7 @@ def _encode_allowance(allowance: Allowance) -> pb.Allowance:
 async def unlock(store: IntrusionStore, target: str, now_ms: int) -> list[Lockout]:
     """Ends and returns the lockouts that match `target`, and resets their repeat counts. Raises NotFound."""
     target = _normalize_target(target)
-    matching = [lockout for lockout in await store.newest_lockouts() if lockout.subject.matches(target)]
+    matching = [lockout for lockout in await store.read_lockouts_with_quorum() if lockout.subject.matches(target)]
     if not (ended := [lockout for lockout in matching if now_ms < lockout.until_ms]):
         hint = f"see `dwctl security lockouts`; {_TARGETS}"
         raise NotFound("security.no_lockout", f"{target} has no active lockout", hint=hint)

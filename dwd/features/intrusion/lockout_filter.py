@@ -9,10 +9,10 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Unauthenticated
 from dwd.base.units import format_time
 from dwd.base.validation.rates import Rate, Rates
-from dwd.features.intrusion.core.cidr import cidrs_of
+from dwd.features.intrusion.core.cidr import host_and_network_of
 from dwd.features.intrusion.core.detectors import Action
 from dwd.features.intrusion.core.directory import Directory
-from dwd.features.intrusion.core.lockouts import UNFAMILIAR, Allowance, Lockout, Lockouts, Subject, is_allowed
+from dwd.features.intrusion.core.lockouts import UNFAMILIAR, Allowance, Lockout, Lockouts, Subject, is_on_allow_list
 from dwd.features.intrusion.core.settings import Policy
 
 LOCKED_OUT = "security.locked_out"
@@ -82,7 +82,7 @@ class LockoutFilter:
     def _find_lockouts(self, credential: str, address: str) -> Iterator[Lockout]:
         """Yields the credential's lockouts that apply to the address."""
         if credential in self.suspects:
-            host, network = cidrs_of(address)
+            host, network = host_and_network_of(address)
             for place in dict.fromkeys(("", host, network, UNFAMILIAR)):
                 lockout = self._lockouts.find(credential, place, self._clock.unix_ms())
                 if lockout is not None and self._applies_to(lockout, lockout.subject.who, credential, address):
@@ -90,7 +90,7 @@ class LockoutFilter:
 
     def _find_address_block(self, credential: str, address: str) -> Unauthenticated | None:
         """Returns the uniform error for all failures, if the address is blocked."""
-        for place in cidrs_of(address):
+        for place in host_and_network_of(address):
             if (block := self._lockouts.find("", place, self._clock.unix_ms())) is not None:
                 known = self._directory.credential(credential)
                 if self._applies_to(block, known.who if known else "", credential, address):
@@ -98,8 +98,10 @@ class LockoutFilter:
         return None
 
     def _applies_to(self, lockout: Lockout, who: str, credential: str, address: str) -> bool:
-        (host, network), now_ms = cidrs_of(address), self._clock.unix_ms()
-        if is_allowed(self._allowances, lockout.detector, Subject(who=who, credential=credential, place=host), now_ms):
+        (host, network), now_ms = host_and_network_of(address), self._clock.unix_ms()
+        if is_on_allow_list(
+            self._allowances, lockout.detector, Subject(who=who, credential=credential, place=host), now_ms
+        ):
             return False
         place = lockout.subject.place
         if not place or not who or (self._policy.lock_familiar and place != UNFAMILIAR):

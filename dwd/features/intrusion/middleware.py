@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from dwd.features.intrusion.core.activity import ActivityCounts, Overwrites
-from dwd.features.intrusion.core.cidr import cidrs_of
+from dwd.features.intrusion.core.cidr import host_and_network_of
 from dwd.features.intrusion.core.directory import Directory
 from dwd.features.intrusion.lockout_filter import LOCKED_OUT, SLOWED, LockoutFilter
 from dwd.net.middleware.chain import Middleware
@@ -114,7 +114,7 @@ class IntrusionMiddleware:
 
         The error code decides, because a valid key that has not yet reached this node must not count as a guess.
         """
-        if request.code in GUESSES and (address := cidrs_of(request.address)[0]):
+        if request.code in GUESSES and (address := host_and_network_of(request.address)[0]):
             exists = request.code != UNKNOWN_KEY and self._directory.credential(request.credential) is not None
             self.activity.record_failure(address, request.credential, exists=exists)
             changes.notify()

@@ -54,7 +54,7 @@ class IntrusionStore:
         """Returns all stored lockouts, including expired ones."""
         return [_decode_lockout(row.body) for row in self._view.records(LOCKOUTS)]
 
-    async def newest_lockouts(self) -> list[Lockout]:
+    async def read_lockouts_with_quorum(self) -> list[Lockout]:
         """Returns all stored lockouts with a quorum read."""
         answer = await self._meta.read(ListRecords(prefix=LOCKOUTS), deadline=self._deadline())
         return [_decode_lockout(row.body) for row in answer.records]

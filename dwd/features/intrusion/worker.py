@@ -19,7 +19,7 @@ from dwd.base.errors import Busy, DwError, OutcomeUnknown, Unavailable, VersionR
 from dwd.base.ids import CONTROL_GROUP, NodeId
 from dwd.features.intrusion.core.activity import SECRET_BYTES, Report
 from dwd.features.intrusion.core.analyzer import Analyzer
-from dwd.features.intrusion.core.cidr import cidrs_of
+from dwd.features.intrusion.core.cidr import host_and_network_of
 from dwd.features.intrusion.core.detections import Detection, Round
 from dwd.features.intrusion.core.detectors import Action
 from dwd.features.intrusion.core.lockout_trial import LockoutTrial
@@ -147,7 +147,7 @@ class IntrusionWorker:
 
     def _record_trial_failure(self, request: Request) -> None:
         if request.code in GUESSES and (trial := self._trials.get(request.credential)) is not None:
-            trial.record_failure(cidrs_of(request.address)[0], self.policy, self._clock.unix_ms())
+            trial.record_failure(host_and_network_of(request.address)[0], self.policy, self._clock.unix_ms())
             self.follow()
 
     def _is_due(self) -> bool:

@@ -25,12 +25,12 @@ import structlog
 
 from dwd.base.errors import Corrupt, StorageFailed
 from dwd.base.units import MIB
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 from dwd.features.metrics.codec import pack_chunk, pack_samples, unpack_chunk, unpack_samples
 from dwd.features.metrics.columns import Chunk, Sample
 from dwd.features.metrics.recent import Stretch
 from dwd.features.metrics.resolutions import FINEST, RESOLUTIONS, Resolution, downsample
-from dwd.runtime.failed_syncs import raise_checkpoint_errors, reload_wal
+from dwd.runtime.failed_syncs import install_checkpoint_hook, reload_wal
 from dwd.runtime.os_files import OsFiles
 
 BYTES_MAX = 64 * MIB
@@ -106,7 +106,7 @@ class Archive:
                 if not stretches or at >= stretches[-1].end:
                     stretches.append(Stretch(start=at))
                 with suppress(Corrupt):
-                    finish(stretches[-1].put(at, unpack_samples(packed)))
+                    run_to_completion(stretches[-1].put(at, unpack_samples(packed)))
             for stretch in stretches:
                 self._save_stretch(db, stretch)
         self._recovered = True
@@ -266,7 +266,7 @@ class Archive:
         db.pragma("synchronous", "NORMAL")
         db.pragma("cache_size", 512)
         db.pragma("max_page_count", int(pages * FILE_SHARE))
-        raise_checkpoint_errors(db, max(1, int(pages * LOG_SHARE)))
+        install_checkpoint_hook(db, max(1, int(pages * LOG_SHARE)))
         db.pragma("journal_size_limit", int(self._bytes_max * LOG_SHARE))
         version = db.pragma("user_version")
         if version == 0:

@@ -14,7 +14,7 @@ from dwd.base.errors import InvalidArgument, NotFound
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.prometheus_names import prometheus_name
 from dwd.runtime.observability.query import NODE, Query, Read
-from dwd.runtime.pinned_package import read_data
+from dwd.runtime.pinned_package import read_package_file
 
 PREFIX = "dwd."
 ADDED_LABELS = ("gateway_worker", "device_process", "overflow")
@@ -30,7 +30,7 @@ def _parse(line: str) -> metrics.Instrument:
 
 
 FILE = Path(__file__).with_suffix(".jsonl")
-_SHIPPED = {metric.name: metric for metric in map(_parse, read_data(FILE).decode().splitlines())}
+_SHIPPED = {metric.name: metric for metric in map(_parse, read_package_file(FILE).decode().splitlines())}
 
 
 def instruments() -> dict[str, metrics.Instrument]:
@@ -65,7 +65,7 @@ def supported_reads(instrument: metrics.Instrument) -> tuple[Read, ...]:
     return Read.VALUE, Read.MIN, Read.MEAN, Read.MAX
 
 
-def require_answerable(query: Query, instrument: metrics.Instrument) -> None:
+def require_supported_query(query: Query, instrument: metrics.Instrument) -> None:
     """Raises InvalidArgument when the metric cannot be read in that way, or lacks a label that the query names."""
     if query.read not in supported_reads(instrument):
         raise InvalidArgument(

@@ -47,7 +47,7 @@ def unpack_chunk(packed: bytes) -> Chunk:
     raw, count = bytearray(len(shuffled)), len(shuffled) // _WIDTH
     for rank in range(_WIDTH):
         raw[rank::_WIDTH] = shuffled[rank * count : (rank + 1) * count]
-    numbers = column_of(raw)
+    numbers = column_from_bytes(raw)
     columns = (numbers[offset : offset + slots] for offset in range(0, count, slots))
     decoded = {_parse_labels(labels): {part: next(columns) for part in parts} for labels, parts in series}
     return Chunk(start=start, step=step, slots=slots, series=decoded)
@@ -73,7 +73,7 @@ def column_bytes(column: Column) -> bytes:
     return column.tobytes()
 
 
-def column_of(raw: bytes | bytearray) -> Column:
+def column_from_bytes(raw: bytes | bytearray) -> Column:
     column = array("d", raw)
     if sys.byteorder == "big":
         column.byteswap()

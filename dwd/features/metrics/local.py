@@ -70,7 +70,7 @@ class Turns(Protocol):
 @asynccontextmanager
 async def acquire_range_permit(slots: asyncio.Semaphore, span: Span, seconds: float) -> AsyncIterator[None]:
     """Acquires a permit for a query with several points. Raises Busy if none becomes free within `seconds`."""
-    if span.points == 1:
+    if span.point_count == 1:
         yield
         return
     try:
@@ -144,7 +144,7 @@ class LocalHistory:
         self, node: str, queries: Sequence[Query], span: Span, caller_unix_ms: int, deadline: float
     ) -> list[Partial]:
         """Returns this node's partial answers. Raises InvalidArgument (too large), Busy and DeadlineExceeded."""
-        if len(queries) * span.points > WINDOWS_MAX:
+        if len(queries) * span.point_count > WINDOWS_MAX:
             raise result_too_large_error(queries[0])
         async with acquire_range_permit(self._ranges, span, deadline - self._clock.monotonic()):
             return await self._evaluate(node, queries, span, caller_unix_ms, deadline)
@@ -153,7 +153,7 @@ class LocalHistory:
         self, node: str, queries: Sequence[Query], span: Span, caller_unix_ms: int, deadline: float
     ) -> list[Partial]:
         """Reads the current values of gauges directly, and everything else from samples."""
-        live_read = Read.VALUE if span.points == 1 and not span.end_unix_ms else None
+        live_read = Read.VALUE if span.point_count == 1 and not span.end_unix_ms else None
         live = [query for query in queries if query.read is live_read]
         sampled = [query for query in queries if query.read is not live_read]
         past = iter(await self._evaluate_sampled(node, sampled, span, caller_unix_ms, deadline) if sampled else ())
@@ -240,7 +240,7 @@ class LocalHistory:
         end = int(last) // STEP * STEP
         if 0 < end - self._recent.end <= STEP:  # that sample is about to be taken
             end = self._recent.end
-        return [end - back * span.step for back in reversed(range(span.points))]
+        return [end - back * span.step for back in reversed(range(span.point_count))]
 
     async def _read(self, evaluations: list[Evaluation], span: Span, deadline: float) -> int | None:
         """Feeds chunks from disk to the evaluations. Returns when the saved data ends, or None if the disk failed."""
@@ -266,7 +266,7 @@ class LocalHistory:
             for evaluation in evaluations:
                 (since, first_end), until = evaluation.windows[0], evaluation.windows[-1][1]
                 window = first_end - since
-                resolution = resolution_for(min(window, span.step) if span.points > 1 else window / SLOTS_A_WINDOW)
+                resolution = resolution_for(min(window, span.step) if span.point_count > 1 else window / SLOTS_A_WINDOW)
                 for chunk, counts_until in self._archive.chunks(evaluation.query.metric, resolution, since, until):
                     self._check_deadline(deadline)
                     for _ in evaluation.add_chunk(chunk, counts_until):

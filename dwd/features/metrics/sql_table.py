@@ -82,13 +82,13 @@ async def metric_rows(history: MetricHistory, clock: Clock, scan: Scan) -> Async
                 answer = await fetch([first], span := _build_point_span(HOURS.kept, now_ms))
             yield _build_rows(instrument, list(queries), span, answer)
             continue
-        waiting, in_gap = list(spans(*scan.period(), now_ms=now_ms))[::-1], False
+        waiting, in_gap = list(split_into_query_spans(*scan.period(), now_ms=now_ms))[::-1], False
         while waiting:
             span = waiting.pop()
             try:
                 answer = await fetch(queries.values(), span)
             except InvalidArgument:  # the metric has too many series for so many points
-                if span.points == 1:
+                if span.point_count == 1:
                     raise
                 waiting += _split_span(span)
                 continue
@@ -104,7 +104,7 @@ def _build_point_span(seconds: int, until_ms: int) -> Span:
     return Span(step_seconds=seconds, end_unix_ms=until_ms - until_ms % (MINUTES.step * 1000))
 
 
-def spans(since_ms: int, until_ms: int, *, now_ms: int) -> Iterator[Span]:
+def split_into_query_spans(since_ms: int, until_ms: int, *, now_ms: int) -> Iterator[Span]:
     """Yields time spans that cover all rows in [since_ms, until_ms), newest first."""
     now = now_ms // 1000
     border = (now - MINUTES_SECONDS) // HOURS.step * HOURS.step
@@ -117,7 +117,7 @@ def spans(since_ms: int, until_ms: int, *, now_ms: int) -> Iterator[Span]:
 
 def _split_span(span: Span) -> tuple[Span, Span]:
     """Returns the older half, and the newer one."""
-    newer = span.points // 2 * span.step
+    newer = span.point_count // 2 * span.step
     older = replace(span, seconds=span.seconds - newer, end_unix_ms=span.end_unix_ms - newer * 1000)
     return older, replace(span, seconds=newer - span.step)
 
@@ -143,7 +143,7 @@ def _build_rows(instrument: metrics.Instrument, columns: list[str], span: Span, 
             "seconds": span.step,
         }
         values = [by_labels.get(frozenset(series.labels.items())) for by_labels in read]
-        for point in reversed(range(span.points)):
+        for point in reversed(range(span.point_count)):
             if series.values[point] is not None:
                 numbers = {column: points[point] for column, points in zip(columns, values, strict=True) if points}
                 yield {**common, **numbers, "time": answer.times_ms[point]}

@@ -8,7 +8,7 @@ from contextlib import suppress
 from dwd.base.former_keywords import bind_new_keywords
 from dwd.base.ids import NodeId
 from dwd.features.context import FeatureContext, per_node
-from dwd.features.metrics.api.cluster import ClusterHistory, grpc_calls
+from dwd.features.metrics.api.cluster import ClusterHistory, build_peer_query_function
 from dwd.features.metrics.api.servicer import MetricsServicer
 from dwd.features.metrics.archive import Archive
 from dwd.features.metrics.local import DISK_SECONDS, LocalHistory
@@ -92,7 +92,7 @@ def cluster_history(context: FeatureContext) -> ClusterHistory:
     context.stack.callback(_SIZE.watch(lambda: archive.used_bytes))
     context.stack.callback(_LEFT_OUT.watch(lambda: local.sampler.left_out))
     context.stack.push_async_callback(close)
-    return ClusterHistory(local, node=node, names=names, calls=grpc_calls(context.channels), clock=clock)
+    return ClusterHistory(local, node=node, names=names, calls=build_peer_query_function(context.channels), clock=clock)
 
 
 def servicer(context: FeatureContext) -> MetricsServicer:

@@ -98,7 +98,7 @@ def _read_settings(topology: Topology) -> dict[str, dict[str, str]]:
 
 async def _digest_notifications(context: FeatureContext) -> dict[str, str]:
     view, digests = context.meta.view, {}
-    for bucket in view.buckets_with(notifications.KIND):
+    for bucket in view.buckets_with_document(notifications.KIND):
         if rules := notifications.decode_rules(view.documents(bucket).get(notifications.KIND, b"")):
             digests[bucket] = _digest(repr(sorted(repr(replace(rule, rule_id="")) for rule in rules)).encode())
         await asyncio.sleep(0)

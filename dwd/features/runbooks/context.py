@@ -14,5 +14,5 @@ class RunbookContext(DrContext):
     admin: AdminPort
 
     @classmethod
-    def of(cls, dr: DrContext, admin: AdminPort) -> RunbookContext:
+    def from_dr_context(cls, dr: DrContext, admin: AdminPort) -> RunbookContext:
         return cls(admin=admin, **{field.name: getattr(dr, field.name) for field in fields(DrContext)})

@@ -28,7 +28,7 @@ from dwd.features.runbooks.core.interpreter import Task, mark_failed, mark_in_do
 from dwd.features.runbooks.core.language import ATTEMPTS_MAX
 from dwd.features.runbooks.core.model import JOB_KIND, OPEN, Action, Entry, State
 from dwd.features.runbooks.core.replies import apply_replies
-from dwd.features.runbooks.journal import Journal, encode_secrets, key_of
+from dwd.features.runbooks.journal import Journal, encode_secrets, run_record_name
 from dwd.features.runbooks.thread_pool import run_in_pool
 from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish, arguments_of
 from dwd.meta.core.control.queries import NEWEST
@@ -211,7 +211,7 @@ class StepExecutor:
 
         Job IDs and record revisions are both log indexes, so the search ends at jobs older than the step's record.
         """
-        record, context = await self._journal.steps.find(key_of(self._job.id, task.path)), self._context
+        record, context = await self._journal.steps.find(run_record_name(self._job.id, task.path)), self._context
         wanted, before, more = (arguments_of(self._normalize_arguments(task)), self._row.asked_by), NEWEST, True
         while record and more:
             page = await context.jobs.page(
@@ -256,7 +256,7 @@ class StepExecutor:
 
     async def _wait_for_reply(self, task: Task, entry: Entry) -> Entry:
         """Waits for an operator's reply. An acknowledged reply counts, however close to the timeout it came."""
-        waiting, key = entry.state, key_of(self._job.id, task.path)
+        waiting, key = entry.state, run_record_name(self._job.id, task.path)
         until = entry.tried_unix_ms + entry.timeout_ms
 
         def advance(current: Entry) -> Entry:
@@ -333,7 +333,7 @@ class StepExecutor:
 
             await self._retry(lambda: self._journal.amend(job.id, entry.path, begin_waiting, job.fence))
         else:
-            key = key_of(job.id, entry.path)
+            key = run_record_name(job.id, entry.path)
             await self._retry(lambda: self._journal.steps.put(key, entry, secret=secret, fence=job.fence))
         self.entries[entry.path] = entry
         return entry

@@ -33,7 +33,13 @@ FEATURE = Feature(
         ),
     ),
     jobs=(
-        JobSpec("runbook.run", RUNNING, _JOBS, endless=True, check_change="dwd.features.runbooks.wiring:check_change"),
+        JobSpec(
+            "runbook.run",
+            RUNNING,
+            _JOBS,
+            endless=True,
+            check_change="dwd.features.runbooks.wiring:authorize_run_change",
+        ),
     ),
     extensions=(KINDS.add("dwd.features.runbooks.kinds:KINDS"), CONSOLE_PAGES.add("dwd.features.runbooks.pages:PAGES")),
     audited_fields="step",

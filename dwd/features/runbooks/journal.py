@@ -40,7 +40,7 @@ class Run:
     outcome: str = ""
 
 
-def key_of(job: JobId, path: str | None = None) -> str:
+def run_record_name(job: JobId, path: str | None = None) -> str:
     """Returns the name of the record of a run, or of one of its steps."""
     return f"{job:016x}" if path is None else f"{job:016x}/{path}"
 
@@ -80,7 +80,7 @@ class Journal:
         """
         if role is Role.ADMIN:
             return
-        record = await self.runs.find(key_of(row.job))
+        record = await self.runs.find(run_record_name(row.job))
         starter = record.value.starter if record else await self._context.admin.identify(row.asked_by)
         if role < starter.role:
             message = (
@@ -91,7 +91,7 @@ class Journal:
     async def entries(self, job: JobId) -> list[Entry]:
         """Returns the steps in the order in which they began."""
         return sorted(
-            [record.value async for record in self.steps.each(key_of(job, ""))], key=lambda entry: entry.number
+            [record.value async for record in self.steps.each(run_record_name(job, ""))], key=lambda entry: entry.number
         )
 
     async def amend(self, job: JobId, path: str, change: Callable[[Entry], Entry], fence: Fence | None = None) -> Entry:
@@ -103,20 +103,20 @@ class Journal:
                 raise NotFound("runbook.no_step", message, hint="see `dwctl runbook status`")
             return change(entry)
 
-        return await self.steps.update(key_of(job, path), apply_change, fence=fence)
+        return await self.steps.update(run_record_name(job, path), apply_change, fence=fence)
 
     async def secrets(self, job: JobId) -> dict[str, str]:
         """Returns the secret parameters and outputs by their handles."""
-        boxes = [self.runs.decrypt_secret(record) async for record in self.runs.each(key_of(job))]
-        boxes += [self.steps.decrypt_secret(record) async for record in self.steps.each(key_of(job, ""))]
+        boxes = [self.runs.decrypt_secret(record) async for record in self.runs.each(run_record_name(job))]
+        boxes += [self.steps.decrypt_secret(record) async for record in self.steps.each(run_record_name(job, ""))]
         return {name: secret for box in boxes if box for name, secret in json.loads(box).items()}
 
     async def close(self, job: JobId, run: Run, fence: Fence) -> None:
         """Wipes the secrets of a run, and records its end."""
-        async for record in self.steps.each(key_of(job, "")):
+        async for record in self.steps.each(run_record_name(job, "")):
             if record.sealed:
                 await self.steps.put(record.name, record.value, secret=b"", fence=fence)
-        await self.runs.put(key_of(job), run, secret=b"", fence=fence)
+        await self.runs.put(run_record_name(job), run, secret=b"", fence=fence)
 
     async def trim(self, fence: Fence) -> None:
         """Removes the oldest finished runs, and the stored run requests that never became a job."""

@@ -21,7 +21,7 @@ class RunbookHandler(Handler[RunbookEntry]):
 
     async def read(self) -> dict[str, RunbookEntry]:
         self._store = RunbookStore(runbook_context(cast("FeatureContext", self.context)))
-        self._sources = self._store.list_known()
+        self._sources = self._store.read_local_sources()
         return {name: RunbookEntry(source=source) for name, source in self._sources.items()}
 
     async def plan_put(self, name: str, wanted: RunbookEntry, _current: RunbookEntry | None) -> list[Call]:

@@ -25,7 +25,7 @@ def shipped() -> Mapping[str, str]:
     return dict(sorted((name.removesuffix(".yaml"), text.decode()) for name, text in files.items()))
 
 
-def source_of(name: str) -> str:
+def get_built_in_source(name: str) -> str:
     """Returns a built-in runbook's source. Raises NotFound."""
     if name not in shipped():
         hint = "run `dwctl runbook list`; to use a file, specify a name that ends in .yaml"

@@ -22,7 +22,7 @@ from dwd.features.runbooks.core.model import JOB_KIND, OPEN, Entry, State, clip_
 from dwd.features.runbooks.core.parameters import bind_parameters
 from dwd.features.runbooks.core.replies import describe_next_action
 from dwd.features.runbooks.executor import StepExecutor
-from dwd.features.runbooks.journal import Journal, Run, key_of
+from dwd.features.runbooks.journal import Journal, Run, run_record_name
 from dwd.features.runbooks.library import load, require_compatible_syntax
 from dwd.features.runbooks.store import RunbookStore
 from dwd.features.runbooks.thread_pool import run_in_pool
@@ -90,7 +90,7 @@ class RunbookKind:
         """Executes the run to its end, and returns its record."""
         context, journal = self._context, Journal(self._context)
         row = await context.jobs.get(job.id, deadline=context.deadline())
-        record = await journal.runs.find(key_of(job.id))
+        record = await journal.runs.find(run_record_name(job.id))
         run = record.value if record else await self._begin(journal, job, row)
         if run.state:
             return run
@@ -131,7 +131,7 @@ class RunbookKind:
                 began_unix_ms=stamp_ms(row.created),
             )
         run = replace(run, job=job.id)
-        await journal.runs.put(key_of(job.id), run, secret=secret, fence=job.fence)
+        await journal.runs.put(run_record_name(job.id), run, secret=secret, fence=job.fence)
         return run
 
     async def _read_order(self, arguments: Mapping[str, str]) -> Kept[Run]:

@@ -10,7 +10,7 @@ from dwd.base.ids import CONTROL_GROUP
 from dwd.base.json_form import to_json
 from dwd.base.units import KIB
 from dwd.features.runbooks.context import RunbookContext
-from dwd.features.runbooks.library import load, shipped, source_of
+from dwd.features.runbooks.library import get_built_in_source, load, shipped
 from dwd.meta.core.command_versions import version_needed_error
 
 KIND = "runbook.source"
@@ -33,14 +33,14 @@ class RunbookStore:
     def __init__(self, context: RunbookContext) -> None:
         self._context, self._records = context, context.records(KIND, StoredRunbook)
 
-    def list_known(self) -> dict[str, str]:
+    def read_local_sources(self) -> dict[str, str]:
         """Returns the sources by name from this node's copy, which needs no quorum and may be behind."""
         return {record.name: record.value.source for record in self._records.read_local(self._context.meta.view)}
 
     async def read_source(self, name: str) -> str:
         """Returns the current source of a stored or built-in runbook. Raises NotFound."""
         record = None if name in shipped() else await self._records.find(name)
-        return record.value.source if record else source_of(name)
+        return record.value.source if record else get_built_in_source(name)
 
     async def check(self, name: str, source: str, stored: Mapping[str, str]) -> None:
         """Raises InvalidArgument or Conflict unless the runbook can be added to the `stored` runbooks."""

@@ -15,12 +15,14 @@ from dwd.meta.jobs.kinds import JobKind
 
 @per_node
 def runbook_context(context: FeatureContext) -> RunbookContext:
-    return RunbookContext.of(dr_context(context), LocalAdmin(context, context.servicer, context.middleware))
+    return RunbookContext.from_dr_context(
+        dr_context(context), LocalAdmin(context, context.servicer, context.middleware)
+    )
 
 
 def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
     return (RunbookKind(runbook_context(context), context.regions.webhooks),)
 
 
-async def check_change(context: FeatureContext, role: Role, job: JobRow) -> None:
+async def authorize_run_change(context: FeatureContext, role: Role, job: JobRow) -> None:
     await Journal(runbook_context(context)).require_role(role, job)

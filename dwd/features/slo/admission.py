@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from dwd.base.clock import Clock
 from dwd.base.slo.objectives import Unit
-from dwd.base.units import first_few
+from dwd.base.units import join_first_few
 from dwd.features.slo.core.budgets import LOW, BudgetStatus
 from dwd.features.slo.core.slo_settings import HOLD_RISKY_WORK
 from dwd.features.slo.reader import SloReader
@@ -27,7 +27,7 @@ class Admission:
 
     @property
     def is_enabled(self) -> bool:
-        return HOLD_RISKY_WORK.of(self._view.topology())
+        return HOLD_RISKY_WORK.effective_value(self._view.topology())
 
     def blocker(self, standings: Iterable[BudgetStatus]) -> str:
         """Describes what risky work must wait for, or returns "".
@@ -41,7 +41,7 @@ class Admission:
         ]
         if not low or not self.is_enabled:
             return ""
-        return f"the error budget of {first_few(low, 3)} to recover to {LOW * 100:.0f} % ({HOLD_RISKY_WORK.name})"
+        return f"the error budget of {join_first_few(low, 3)} to recover to {LOW * 100:.0f} % ({HOLD_RISKY_WORK.name})"
 
     async def blocker_of_job(self, kind: str) -> str:
         return (

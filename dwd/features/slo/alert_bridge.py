@@ -9,7 +9,7 @@ from dwd.meta.records import RecordCopy
 WHY_CHARACTERS_MAX = 200
 
 
-def exclusions(copy: RecordCopy) -> dict[str, Exclusion]:
+def read_maintenance_exclusions(copy: RecordCopy) -> dict[str, Exclusion]:
     """Returns the cluster-wide maintenance windows by name. Windows with matchers only mute alerts, and are skipped."""
     return {
         window.name: Exclusion(

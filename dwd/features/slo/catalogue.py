@@ -44,12 +44,14 @@ class Catalogue:
         """Returns the objectives from the local control group replica."""
         view = self._meta.view
         applied = (objective for record in self._records.read_local(view) for objective in record.value.objectives)
-        return effective_objectives(TIER.of(view.topology()), applied)
+        return effective_objectives(TIER.effective_value(view.topology()), applied)
 
     async def read_current(self) -> tuple[Objective, ...]:
         """Reads the current objectives from the control group, and raises the errors of that read."""
         record = await self._records.find(_RECORD_NAME)
-        return effective_objectives(TIER.of(self._meta.view.topology()), record.value.objectives if record else ())
+        return effective_objectives(
+            TIER.effective_value(self._meta.view.topology()), record.value.objectives if record else ()
+        )
 
     async def apply(self, objectives: tuple[Objective, ...], *, by: str, dry_run: bool) -> Difference:
         """Replaces all applied objectives. Raises NotFound for an unknown bucket, Conflict, or proposal errors."""
@@ -57,7 +59,7 @@ class Catalogue:
         for bucket in sorted({objective.bucket for objective in objectives if objective.bucket}):
             if (await self._meta.read(GetBucket(name=bucket), deadline=deadline)).bucket is None:
                 raise NotFound("slo.no_bucket", f"bucket {bucket} not found", hint="see `dwctl bucket list`")
-        record, tier = await self._records.find(_RECORD_NAME), TIER.of(self._meta.view.topology())
+        record, tier = await self._records.find(_RECORD_NAME), TIER.effective_value(self._meta.view.topology())
         old = record.value.objectives if record else ()
         before, after = (
             {objective.name: objective for objective in effective_objectives(tier, applied)}

@@ -30,7 +30,9 @@ FEATURE = Feature(
     ),
     workers=(
         WorkerSpec(
-            "slo.report", "dwd.features.slo.months:workers", when=lambda context: context.meta.leads(CONTROL_GROUP)
+            "slo.report",
+            "dwd.features.slo.months:build_report_workers",
+            when=lambda context: context.meta.leads(CONTROL_GROUP),
         ),
     ),
     settings=(HOLD_RISKY_WORK, TIME_ZONE),

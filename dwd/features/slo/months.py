@@ -82,7 +82,7 @@ class MonthlyReports:
             explanations=tuple(
                 [await reader.explain(status, period) for status in await reader.read_statuses(objectives, period)]
             ),
-            maintenance=reader.maintenance(period),
+            maintenance=reader.list_maintenance_windows(period),
         )
 
 
@@ -150,7 +150,7 @@ class ReportWorker:
         return replace(rebuilt, edition=old.edition + (not same), sent=old.sent and same)
 
 
-def workers(context: FeatureContext) -> tuple[ReportWorker]:
+def build_report_workers(context: FeatureContext) -> tuple[ReportWorker]:
     async def send(report: Report) -> None:
         message = await (await lazy.load("dwd.features.slo.rendering:build_report_message"))(report)
         _ = await alert_service(context).send(message.dedup_key, message)

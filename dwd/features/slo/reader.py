@@ -16,9 +16,9 @@ from dwd.base.limits import CALL_SECONDS
 from dwd.base.slo.objectives import Indicator, Objective, Unit
 from dwd.features.slo.catalogue import Catalogue
 from dwd.features.slo.collector import QUIET_SECONDS
-from dwd.features.slo.core.budgets import BudgetStatus, budget_status, spans_of
+from dwd.features.slo.core.budgets import BudgetStatus, budget_query_spans, budget_status
 from dwd.features.slo.core.burns import Burn
-from dwd.features.slo.core.burns import spans_of as spans_around
+from dwd.features.slo.core.burns import spans_before_and_after as spans_around
 from dwd.features.slo.core.explanation import (
     CONSUMERS_MAX,
     EVENT_SECONDS,
@@ -70,7 +70,7 @@ class SloReader:
 
     @property
     def zone(self) -> str:
-        return TIME_ZONE.of(self._meta.view.topology())
+        return TIME_ZONE.effective_value(self._meta.view.topology())
 
     def rolling_period(self) -> Period:
         return rolling_period(self.now, self.zone)
@@ -80,7 +80,7 @@ class SloReader:
         return await self.read_statuses(self.catalogue.read_local(), self.rolling_period())
 
     async def read_burns(self, since: int, skipped: int = 0) -> tuple[Burn, ...]:
-        """Returns the request-based objectives' counts before and after `since` (see `core.burns.spans_of`)."""
+        """Returns the request-based objectives' counts before and after `since` (see `spans_before_and_after`)."""
         objectives = [slo for slo in self.catalogue.read_local() if slo.unit is Unit.REQUESTS]
         query = SumTallies(series=tuple(slo.series for slo in objectives), spans=spans_around(since, self.now, skipped))
         pairs = zip(objectives, (await self.read(query)).series, strict=True)
@@ -89,7 +89,7 @@ class SloReader:
     async def read_statuses(self, objectives: Sequence[Objective], period: Period) -> tuple[BudgetStatus, ...]:
         now = self._now_in(period)
         answer = await self.read(
-            SumTallies(series=tuple(slo.series for slo in objectives), spans=spans_of(period, now))
+            SumTallies(series=tuple(slo.series for slo in objectives), spans=budget_query_spans(period, now))
         )
         pairs = zip(objectives, answer.series, strict=True)
         return tuple([await self._add_gaps(budget_status(slo, sums, period, now), period) for slo, sums in pairs])
@@ -112,7 +112,7 @@ class SloReader:
         result = explain_budget(one, await self.read(query), period, self.now)
         return replace(result, episodes=tuple([await self._attach_event(episode) for episode in result.episodes]))
 
-    def maintenance(self, period: Period) -> tuple[Exclusion, ...]:
+    def list_maintenance_windows(self, period: Period) -> tuple[Exclusion, ...]:
         return tuple(
             span for span in self._read_windows().values() if span.start < period.end and period.start < span.end
         )

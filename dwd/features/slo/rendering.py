@@ -11,7 +11,7 @@ from dwd.base.reports.html_form import as_html
 from dwd.base.reports.markdown_form import as_markdown
 from dwd.base.reports.sheet import Bar, Section, Sheet
 from dwd.base.slo.objectives import Unit
-from dwd.base.units import counted, first_few, floor_percent, format_duration
+from dwd.base.units import counted, floor_percent, format_duration, join_first_few
 from dwd.features.alerting.channels.core.notification import Action, Attachment, Notification
 from dwd.features.alerting.core.rule import Severity
 from dwd.features.alerting.engine.core.outbox import REPORT_BYTES_MAX
@@ -61,7 +61,7 @@ def summary(report: Report) -> str:
         f" to {_format_time(period, min(period.end, report.made))}"
         f" ({period.zone}). Of {counted(len(standings), 'objective')}, {measured} had data, and "
         + (
-            f"{len(missed)} exceeded the error budget: {first_few(missed)}."
+            f"{len(missed)} exceeded the error budget: {join_first_few(missed)}."
             if missed
             else "none exceeded the error budget."
         )

@@ -73,7 +73,7 @@ class Spool:
         return len(self._sealed)
 
     @property
-    def since(self) -> int | None:
+    def oldest_unsent_time(self) -> int | None:
         """The first minute of the oldest sealed batch, in Unix seconds."""
         return self._sealed[0].since if self._sealed else None
 

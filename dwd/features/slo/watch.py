@@ -99,7 +99,9 @@ class BudgetWatch:
                 stack.callback(instrument.watch(partial(self._read_figures, pick)))
             stack.callback(_BURN.watch(partial(self._read_rates, "window", lambda status: status.burn)))
             stack.callback(_SUSTAINED.watch(partial(self._read_rates, "pair", lambda status: status.sustained_rates)))
-            stack.callback(_UNSENT.watch(lambda: max(0, self._reader.now - (spool.since or self._reader.now))))
+            stack.callback(
+                _UNSENT.watch(lambda: max(0, self._reader.now - (spool.oldest_unsent_time or self._reader.now)))
+            )
             yield
 
     def _read_figures(self, pick: Callable[[BudgetStatus], float | None]) -> Reading:

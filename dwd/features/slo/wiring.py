@@ -9,7 +9,7 @@ from dwd.base.ids import CONTROL_GROUP
 from dwd.blocks.placement.topology import DeviceHealth
 from dwd.features.context import FeatureContext
 from dwd.features.slo.admission import Admission
-from dwd.features.slo.alert_bridge import exclusions
+from dwd.features.slo.alert_bridge import read_maintenance_exclusions
 from dwd.features.slo.collector import Collector, Sender
 from dwd.features.slo.samplers import Samplers
 from dwd.features.slo.spool import Spool
@@ -32,7 +32,7 @@ async def start(context: FeatureContext) -> None:
         sample=Samplers(
             meta=meta, host=host, clock=clock, blocks=walker.sum_counts, lag=lag, uncounted=walker.list_uncounted_shards
         ),
-        maintenance=lambda: exclusions(meta.view).values(),
+        maintenance=lambda: read_maintenance_exclusions(meta.view).values(),
         on_sealed=partial(workers.wake, Sender.name),
         quiet_at=lambda: workers.quiet.confirmed_at,
     )
@@ -40,7 +40,10 @@ async def start(context: FeatureContext) -> None:
     workers.quiet.add_condition(lambda: not collector.meter.has_counts())
     sender = Sender(meta=meta, clock=clock, spool=spool, led=lambda: bool(host.leader_node(CONTROL_GROUP)))
     watch = BudgetWatch(
-        meta=meta, clock=clock, maintenance=partial(exclusions, meta.view), hold=partial(_hold_moves, context)
+        meta=meta,
+        clock=clock,
+        maintenance=partial(read_maintenance_exclusions, meta.view),
+        hold=partial(_hold_moves, context),
     )
     context.get(JobRunner).admission = Admission(meta, clock).blocker_of_job
     context.stack.push_async_callback(collector.close)

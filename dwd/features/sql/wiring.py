@@ -10,7 +10,7 @@ from functools import partial
 
 import structlog
 
-from dwd.api.admin.scopes import covers, scope_of_caller
+from dwd.api.admin.scopes import is_bucket_in_scope, scope_of_caller
 from dwd.api.rest.authentication import Authenticator, ControlTokens
 from dwd.api.rest.exchange import Endpoint
 from dwd.api.s3.server import S3Server
@@ -81,11 +81,13 @@ def query_service(context: FeatureContext) -> QueryService:
         objects=context.objects, middleware=context.middleware, clock=clock, keep_rate=context.get(S3Server).keep_rate
     )
     throttle, views = ReadThrottle(context.middleware, clock), Views(meta, context.regions.objects, clock)
-    recent = RangeCache(clock, lambda: CACHE.of(meta.view.topology(), node=context.node))
+    recent = RangeCache(clock, lambda: CACHE.effective_value(meta.view.topology(), node=context.node))
 
     async def build_sources(requester: Requester) -> Sources:
         _ = await SQL_TABLES.in_use(context)  # loads them off the event loop
-        visible = await views.list_visible(requester, partial(covers, scope_of_caller(meta.view, requester.request)))
+        visible = await views.list_visible(
+            requester, partial(is_bucket_in_scope, scope_of_caller(meta.view, requester.request))
+        )
         tables = SystemTables(context, throttle, requester)
         denied = (*tables.list_unreadable(), *await views.list_unreadable(requester, visible))
         user = requester.caller.user or requester.request.who

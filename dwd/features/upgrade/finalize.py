@@ -20,7 +20,7 @@ from dwd.base.ids import CONTROL_GROUP, job_name
 from dwd.base.json_form import from_json, to_json
 from dwd.base.migrations import Description, checksum_changed_error
 from dwd.base.numbers import parse_number
-from dwd.base.releases import THIS, series_at
+from dwd.base.releases import THIS, series_for_active_version
 from dwd.base.units import counted, format_duration
 from dwd.features.upgrade.abort import REASON_CHARACTERS_MAX, require_held_by
 from dwd.features.upgrade.context import UpgradeContext
@@ -67,18 +67,21 @@ class FinalizeKind:
         lowest = min(ledger.version for ledger in (await self._engine.read_migration_histories()).values())
         pending = await self._list_unfinished()
         if upgrade is None and lowest == target and not pending:
-            message = f"the cluster is already finalized at release {series_at(target).name}"
+            message = f"the cluster is already finalized at release {series_for_active_version(target).name}"
             raise Conflict("upgrade.nothing_to_finalize", message, hint="see `dwctl upgrade history`")
         offline = [migration for migration in self._engine.offline if active < migration.version <= target]
         migrations = [*(migration.description for migration in pending), *offline]
         rows = sum(migration.rows_left for migration in pending)
         irreversible = [f"{migration}: {migration.irreversible}" for migration in migrations if migration.irreversible]
-        if series_at(active).name not in {series_at(target).name, series_at(target).follows}:
-            irreversible.append(f"the upgrade from {series_at(active).name} skips a series")
+        if series_for_active_version(active).name not in {
+            series_for_active_version(target).name,
+            series_for_active_version(target).follows,
+        }:
+            irreversible.append(f"the upgrade from {series_for_active_version(active).name} skips a series")
         return JobPlan(
             steps=(RAISE, WALK) if force or not rows else (REHEARSE, RAISE, WALK),
             lines=(
-                f"raise the active version to {target} (release {series_at(target).name})",
+                f"raise the active version to {target} (release {series_for_active_version(target).name})",
                 *map(_describe_migration, migrations),
                 *(f"keep {edit.key} = {edit.value}" for edit in self._list_former_defaults(upgrade, active)),
                 "daemons of earlier releases can no longer start or join after this",
@@ -115,11 +118,11 @@ class FinalizeKind:
         by = job_row.asked_by if job_row else ""
         await self._claim_upgrade(job, details.number)
         if not details.number and active < details.version:
-            await self._record_manual_upgrade(job, series_at(active).name, by)
+            await self._record_manual_upgrade(job, series_for_active_version(active).name, by)
         try:
             if job.step_name == RAISE:
                 if edits := self._list_former_defaults(await self._store.newest(), active):
-                    reason = f"the default of release {series_at(active).name}"
+                    reason = f"the default of release {series_for_active_version(active).name}"
                     await job.control(ChangeSettings(edits=edits, by=FINALIZE, reason=reason))
                 await self._engine.activate(job, by=by)
             else:
@@ -135,7 +138,9 @@ class FinalizeKind:
             raise Conflict(commands.UNFINISHED, message, hint="run `dwctl upgrade finalize` to continue")
         await self._set_phase(job, Phase.FINALIZED)
         version = self._engine.newest
-        job.conclude(f"the cluster is finalized at release {series_at(version).name} (active version {version})")
+        job.conclude(
+            f"the cluster is finalized at release {series_for_active_version(version).name} (active version {version})"
+        )
 
     async def cancelled(self, job: RunningJob) -> None:
         """Records in the upgrade that this job was canceled. The phase remains FINALIZING."""

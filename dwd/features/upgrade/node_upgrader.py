@@ -26,7 +26,7 @@ from dwd.base.errors import Conflict, DwError
 from dwd.base.ids import GroupId, NodeId, job_name
 from dwd.base.installation import Installation
 from dwd.base.releases import Release
-from dwd.base.units import first_few, format_duration
+from dwd.base.units import format_duration, join_first_few
 from dwd.features.upgrade.context import UpgradeContext
 from dwd.features.upgrade.core.snapshot import (
     ClusterSnapshot,
@@ -143,7 +143,7 @@ class NodeUpgrader:
             )
             await self._save_progress(passage)
 
-    async def finish(self, passages: Sequence[NodeUpgrade]) -> None:
+    async def complete_node_upgrades(self, passages: Sequence[NodeUpgrade]) -> None:
         """Moves each node through its stages until it is done, has failed or was removed from the cluster."""
         self._waiting, self._wave = {}, {progress.node for progress in passages}
         while passages:
@@ -176,7 +176,7 @@ class NodeUpgrader:
         await publish_restart_notices(self._context, self._job, going, self.release)
         if len(snapshot.nodes) > 1:
             leave_deadline = self._clock.monotonic() + self._upgrade.order.leave_seconds
-            await self._job.report(blocker=f"leaders and clients to move off {first_few(names)}")
+            await self._job.report(blocker=f"leaders and clients to move off {join_first_few(names)}")
             await self._context.cluster.hand_over(self._job, going)
             await self._job.wait(max(0.0, leave_deadline - self._clock.monotonic()))
         return [

@@ -14,7 +14,7 @@ from typing import Protocol
 
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import CONTROL_GROUP, NodeId
-from dwd.base.releases import Release, series_at
+from dwd.base.releases import Release, series_for_active_version
 from dwd.base.units import natural_sort_key
 from dwd.cluster.decommission.gather import Survey
 from dwd.cluster.survival.assessor import Assessor
@@ -135,7 +135,9 @@ class Preflight:
         daemons, _ = await self._read_status()
         sites = await inspect_nodes(rows, target, switcher, fetches=fetches)
         return [
-            preflight.check_versions(target, daemons, series_at(self._meta.version(CONTROL_GROUP)), sites),
+            preflight.check_versions(
+                target, daemons, series_for_active_version(self._meta.version(CONTROL_GROUP)), sites
+            ),
             preflight.check_installed(target, sites),
             preflight.check_configuration(target, sites),
         ]

@@ -7,7 +7,7 @@ from typing import Any
 
 from dwd.base.clock import Clock
 from dwd.base.ids import CONTROL_GROUP
-from dwd.base.releases import THIS, THIS_SERIES, Release, series_at
+from dwd.base.releases import THIS, THIS_SERIES, Release, series_for_active_version
 from dwd.features.alerting.signals import gauges
 from dwd.features.context import FeatureContext
 from dwd.features.upgrade.core.status import UpgradeStatus, Waits, find_upgrade_job, upgrade_status
@@ -25,7 +25,7 @@ def upgrade_progress(meta: MetaClient, clock: Clock, releases: Iterable[str] = (
         running = {THIS}
     newest = next(reversed(UpgradeStore(meta, clock).read_cached_history(meta.view)), None)
     return upgrade_status(
-        newest, find_upgrade_job(meta.view.live_jobs()), running, series_at(meta.version(CONTROL_GROUP))
+        newest, find_upgrade_job(meta.view.live_jobs()), running, series_for_active_version(meta.version(CONTROL_GROUP))
     )
 
 

@@ -21,7 +21,7 @@ from dwd.base.errors import Conflict, DwError
 from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
 from dwd.base.releases import Release, Series
-from dwd.base.units import counted, first_few, format_duration
+from dwd.base.units import counted, format_duration, join_first_few
 from dwd.features.metrics.local import STEP
 from dwd.features.slo.core.burns import describe_breach
 from dwd.features.upgrade import abort, node_upgrader
@@ -149,7 +149,7 @@ class RollKind:
             return failure
         verdict = await Soak(self._context, job, upgrade).run()
         if not verdict.passed:
-            return await rollout.fail(upgrade.canary, verdict.text)
+            return await rollout.record_node_failure(upgrade.canary, verdict.text)
         await abort.save_upgrade(self._context, job, replace(upgrade, phase=Phase.ROLLING, soaked=verdict.text))
         return None
 
@@ -240,7 +240,7 @@ class RollKind:
     async def _find_source_release(self, spec: UpgradeSpec, snapshot: ClusterSnapshot) -> str:
         running = Counter(node.release for node in snapshot.nodes.values() if node.release not in {"", spec.target})
         if len(running) > 1:
-            message = f"the nodes run {first_few(sorted(running))}, so there is no single release to roll back to"
+            message = f"the nodes run {join_first_few(sorted(running))}, so there is no single release to roll back to"
             raise Conflict("upgrade.mixed", message, hint="switch them to one release first with `dwd slot activate`")
         if running:
             return next(iter(running))

@@ -19,7 +19,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, job_name
 from dwd.base.json_form import from_json, to_json
 from dwd.base.releases import SERIES, Release, skips_a_series
-from dwd.base.units import first_few
+from dwd.base.units import join_first_few
 from dwd.features.upgrade import abort
 from dwd.features.upgrade.context import UpgradeContext
 from dwd.features.upgrade.core.arguments import bad_arguments_error
@@ -98,7 +98,8 @@ class RollbackKind:
         upgrade = await abort.load_owned_upgrade(self._context, job)
         if skipped := await self._list_nodes_on_third_release(upgrade):
             job.conclude(
-                f"the rollback to {upgrade.source} skipped the nodes that run another release: {first_few(skipped)}"
+                f"the rollback to {upgrade.source} skipped the nodes that run another release: "
+                f"{join_first_few(skipped)}"
             )
         else:
             job.conclude(f"every node runs {upgrade.source} again")
@@ -141,7 +142,7 @@ class RollbackKind:
         """
         if others := await self._list_nodes_on_third_release(upgrade):
             message = (
-                f"the upgrade was to {upgrade.order.target}, but {first_few(others)} switched to another release "
+                f"the upgrade was to {upgrade.order.target}, but {join_first_few(others)} switched to another release "
                 "since then"
             )
             hint = f"switch every node to {upgrade.order.target} first with `dwd slot activate`"
@@ -182,11 +183,13 @@ class RollbackKind:
         if lacking := [name for name, has in has_source.items() if not has]:
             hint = "run `dwd slot install` there"
             raise SafetyRefused(
-                "upgrade.not_installed", f"{upgrade.source} is not installed on {first_few(sorted(lacking))}", hint=hint
+                "upgrade.not_installed",
+                f"{upgrade.source} is not installed on {join_first_few(sorted(lacking))}",
+                hint=hint,
             )
 
 
-async def describe_obstacle(jobs: JobStore) -> str:
+async def describe_rollback_obstacle(jobs: JobStore) -> str:
     """Returns why a rollback is refused or cannot be checked, or an empty string if it could start.
 
     It finds out by planning the rollback. The upgrade status shows the result.

@@ -6,7 +6,7 @@ from dwd.api.admin.kinds.declaration import load_kinds
 from dwd.base.errors import SafetyRefused
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
-from dwd.base.units import first_few
+from dwd.base.units import join_first_few
 from dwd.features.backup.capture import deleted_buckets
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.restore import attempts
@@ -32,7 +32,7 @@ class RollbackGuard:
         lines, refusals = list(await self.migrations.way_back(version)), dict[str, str]()
         for check in (check for kind in await load_kinds() for check in kind.rollback_checks):
             if version < check.version and (names := await check.find(self.dr)):
-                message = check.message.format(first_few(names))
+                message = check.message.format(join_first_few(names))
                 if check.only_warns:
                     lines.append(message)
                 else:
@@ -45,7 +45,7 @@ class RollbackGuard:
         """Checks that a rollback is possible, reverts to `version`, and removes data that the version cannot handle."""
         await self.way_back(version)
         if version < attempts.VERSION <= self.dr.meta.version(CONTROL_GROUP):
-            await attempts.end_all(self.dr)
+            await attempts.end_all_attempts(self.dr)
         await self.migrations.go_back(job, version)
         if version < deleted_buckets.VERSION and self.dr.meta.view.has_records(DELETED_KEYS):
             await deleted_buckets.deleted_keys(self.dr).records.trim(0)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 
 from dwd.base.frozen import frozen
-from dwd.base.units import first_few, format_duration
+from dwd.base.units import format_duration, join_first_few
 from dwd.features.slo.core.burns import describe_breach
 from dwd.features.upgrade.context import UpgradeContext
 from dwd.features.upgrade.core.preflight import Check
@@ -58,7 +58,7 @@ class Rollout:
             passages, snapshot = await self._upgrader.read_node_upgrades(), await self._cluster.snapshot()
             passages = {name: passage for name, passage in passages.items() if name in snapshot.nodes}
             if under_way := [passage for passage in passages.values() if passage.under_way]:
-                await self._upgrader.finish(under_way)
+                await self._upgrader.complete_node_upgrades(under_way)
                 free_at = self._context.clock.monotonic()
                 continue
             lost = self._find_lost_nodes(passages, snapshot)
@@ -86,7 +86,7 @@ class Rollout:
         """Returns the failure of a node that this job has recorded, if there is one."""
         return self._find_recorded_failure(await self._upgrader.read_node_upgrades())
 
-    async def fail(self, name: str, reason: str) -> RolloutFailure:
+    async def record_node_failure(self, name: str, reason: str) -> RolloutFailure:
         """Records that a node failed after it had completed its switch."""
         if (passage := (await self._upgrader.read_node_upgrades()).get(name)) is None:  # it was removed before its turn
             return RolloutFailure(reason=f"{name} failed: {reason}")
@@ -98,7 +98,7 @@ class Rollout:
             name for name, passage in (await self._read_forward_upgrades()).items() if passage.stage is Stage.SWITCHING
         ]
         if switching and not await self._upgrader.read_node_upgrades():
-            await self._job.report(blocker=f"the request to switch {first_few(switching)} to arrive or expire")
+            await self._job.report(blocker=f"the request to switch {join_first_few(switching)} to arrive or expire")
             await self._job.wait(SWITCH_VALID_SECONDS)
 
     def _find_recorded_failure(self, passages: Mapping[str, NodeUpgrade]) -> RolloutFailure | None:
@@ -128,10 +128,10 @@ class Rollout:
             runs = snapshot.nodes[name].release
             is_again = runs == self._upgrade.source and passage.job != self._job.id  # resuming asks for another try
             if passage.stage is Stage.DONE and runs not in {"", passage.release} and not is_again:
-                return await self.fail(name, f"it is running {runs} again")
+                return await self.record_node_failure(name, f"it is running {runs} again")
             is_done = passage.stage is Stage.DONE and not is_again
             if is_done and (fault := await self._upgrader.describe_later_crash(passage, snapshot.nodes[name])):
-                return await self.fail(name, fault)
+                return await self.record_node_failure(name, fault)
         burning = describe_breach(await self._cluster.burns(self._upgrade.judged_since))
         return RolloutFailure(reason=burning) if burning else None
 
@@ -183,10 +183,10 @@ class Rollout:
                 why = await self._find_objection(wave, forced=self._forced or not why or await self._has_failed(names))
             else:  # the operator has accepted what one restart costs, but not what two at once do
                 silent = [name for name in snapshot.list_unresponsive() if name not in names]
-                why = f"no response from {first_few(silent)}" if silent and not self._forced else ""
+                why = f"no response from {join_first_few(silent)}" if silent and not self._forced else ""
                 if Check.QUORUM not in self._upgrade.order.waived:
                     why = why or explain_quorum_loss(snapshot, names)
-        return why and f"cannot restart {first_few(sorted(names))}: {why}"
+        return why and f"cannot restart {join_first_few(sorted(names))}: {why}"
 
     async def _has_failed(self, names: Collection[str]) -> bool:
         """Returns whether any named node began its upgrade without completing it.

@@ -8,7 +8,7 @@ from dwd.api.plugins.access import make_role_error
 from dwd.api.plugins.registry import job_roles
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import CONTROL_GROUP
-from dwd.base.releases import Release, Series, series_at
+from dwd.base.releases import Release, Series, series_for_active_version
 from dwd.cluster.failover.context import LocalContext
 from dwd.features.backup.context import dr_context
 from dwd.features.context import FeatureContext, per_node
@@ -134,4 +134,4 @@ def _get_upgrade_context(context: FeatureContext) -> UpgradeContext:
 
 
 def _get_active_series(context: FeatureContext) -> Series:
-    return series_at(context.meta.version(CONTROL_GROUP))
+    return series_for_active_version(context.meta.version(CONTROL_GROUP))

@@ -17,11 +17,11 @@ from dwd.base.errors import Conflict, Corrupt, InvalidArgument, NotFound, Storag
 from dwd.base.formats.advisories import Severity
 from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
-from dwd.base.units import DAY_SECONDS, first_few
+from dwd.base.units import DAY_SECONDS, join_first_few
 from dwd.base.version import VERSION
 from dwd.features.vulnerabilities.core.ignores import Ignore
-from dwd.features.vulnerabilities.core.matcher import day_of, evaluate
-from dwd.features.vulnerabilities.core.reports import severity_counts
+from dwd.features.vulnerabilities.core.matcher import day_of, evaluate_components
+from dwd.features.vulnerabilities.core.reports import format_severity_counts
 from dwd.features.vulnerabilities.core.values import AdvisorySet, Component, NodeScan, Scan, ScanOutcome
 from dwd.features.vulnerabilities.inputs import Offline, load_advisories, load_ignore_file
 from dwd.features.vulnerabilities.online.lookup import Online
@@ -103,7 +103,13 @@ class ScanWatch:
         else:
             known, before = await load_advisories(plan.source, components, now) + trouble, last.scan if last else None
             scan = await asyncio.to_thread(
-                evaluate, components, known, now_unix_ms=now, fail_on=plan.fail_on, ignores=ignores, before=before
+                evaluate_components,
+                components,
+                known,
+                now_unix_ms=now,
+                fail_on=plan.fail_on,
+                ignores=ignores,
+                before=before,
             )
             self._kept = saved = _SavedScan(scan=scan, inputs=inputs)
             self._pending_events = [*self._pending_events, *_build_events(plan.node, scan, before)][-UNTOLD_MAX:]
@@ -164,8 +170,8 @@ def _build_events(node: str, scan: Scan, before: Scan | None) -> Iterator[comman
     failed = {finding.id for finding in before.findings if finding.fails} if before else set()
     about, key = (subjects.node(node),), f"advisories/{node}/{scan.scanned_unix_ms}"
     if new := [finding for finding in failing if finding.id not in failed]:
-        names = first_few(dict.fromkeys(finding.component for finding in new))
-        text = f"{node} runs components with known vulnerabilities ({severity_counts(new)}): {names}"
+        names = join_first_few(dict.fromkeys(finding.component for finding in new))
+        text = f"{node} runs components with known vulnerabilities ({format_severity_counts(new)}): {names}"
         yield commands.RecordEvent(
             kind="advisories.found", text=text, about=about, severity=commands.Severity.WARNING, key=key
         )

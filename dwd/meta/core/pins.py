@@ -65,7 +65,7 @@ def decode_pin(group: GroupId, text: str) -> Pin | None:
     return Pin(group=group, roles=roles)
 
 
-def pin_current_members(group: GroupId, present: Configuration) -> Pin:
+def make_pin_from_members(group: GroupId, present: Configuration) -> Pin:
     """Returns the group's current members as a `Pin`. An operator's first membership change starts from this value."""
     staying = (member for member in present.members if member.replica not in present.leaving)
     return Pin(group=group, roles={member.node: member.role for member in staying})

@@ -129,7 +129,7 @@ UPGRADES: Mapping[int, Upgrade] = {
     8: _add_quotas_and_classes,
     9: part_checksums.upgrade,
     documents.RULES_VERSION: documents.upgrade_for_rules,
-    classes.DEPOTS_VERSION: classes.add_restores,
+    classes.DEPOTS_VERSION: classes.create_restores_table,
     shared_shard.VERSION: _add_regions,
     records.VERSION: _add_recovery_tables,
     bundles.VERSION: bundles.upgrade,

@@ -23,7 +23,7 @@ from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish
 from dwd.meta.core.control.queries import GetJob
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.fencing import FENCED
-from dwd.meta.jobs.core.retries import NO_PROGRESS, PAUSED_KINDS, is_outage, is_transition
+from dwd.meta.jobs.core.retries import NO_PROGRESS, PAUSED_KINDS, is_cluster_transition, is_outage
 from dwd.meta.jobs.core.spread import TURN_SECONDS, TURNS_MAX, can_lease, lease_delay_seconds
 from dwd.meta.jobs.fencing import fence_shards
 from dwd.meta.jobs.kinds import JobKind, LeaseLost
@@ -244,7 +244,7 @@ class JobRunner:
                 return
             if job.admitted and await self._find_missing_permission(job):
                 return  # the next runner waits for that permission
-            if min(job.silent_seconds, transfers.silent_seconds) > self._options.stall:
+            if min(job.silent_seconds, transfers.seconds_since_progress) > self._options.stall:
                 _log.warning("job step is stalled", job=job_name(job.id), kind=job.kind, step=job.step_name)
                 job.record_failure(DwError("job.stalled", f"step {job.step_name!r} is stalled"))
                 if self._is_out_of_retries(job):
@@ -253,7 +253,7 @@ class JobRunner:
                 return
 
     def _is_out_of_retries(self, job: LeasedJob) -> bool:
-        is_limited = job.kind not in self._endless and not is_transition(job.kind)
+        is_limited = job.kind not in self._endless and not is_cluster_transition(job.kind)
         return is_limited and job.retries.seconds >= self._options.give_up
 
     async def _release_lease(self, job: LeasedJob) -> None:

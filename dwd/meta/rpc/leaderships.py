@@ -26,7 +26,7 @@ class GrpcLeaderships:
             return get_local_leaderships(self._host)
         request = meta_pb2.TellLeadershipsRequest()
         reply = await call(self._stub(node).TellLeaderships, request, seconds=seconds, mutation=False)
-        return decode_leading(reply)
+        return decode_leaderships(reply)
 
     async def hand_over(self, node: NodeId, group: GroupId, to: NodeId, *, seconds: float) -> None:
         if node == self._node:
@@ -39,14 +39,14 @@ class GrpcLeaderships:
         return meta_pb2_grpc.MetaStub(self._channels.to(node))
 
 
-def encode_leading(leading: Leading) -> meta_pb2.TellLeadershipsReply:
+def encode_leaderships(leading: Leading) -> meta_pb2.TellLeadershipsReply:
     reply = meta_pb2.TellLeadershipsReply(reluctant=leading.reluctant)
     for led in leading.groups:
         reply.groups.add(group=led.group, fit=led.fit)
     return reply
 
 
-def decode_leading(reply: meta_pb2.TellLeadershipsReply) -> Leading:
+def decode_leaderships(reply: meta_pb2.TellLeadershipsReply) -> Leading:
     return Leading(
         groups=tuple(
             LedGroup(group=GroupId(led.group), fit=tuple(NodeId(node) for node in led.fit)) for led in reply.groups

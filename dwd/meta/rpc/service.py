@@ -27,7 +27,7 @@ from dwd.meta.core.outcome import encode_outcome
 from dwd.meta.core.proposal_batch import is_batch
 from dwd.meta.leaderships import LeadingHost, get_local_leaderships
 from dwd.meta.local import LocalGroups
-from dwd.meta.rpc.leaderships import encode_leading
+from dwd.meta.rpc.leaderships import encode_leaderships
 from dwd.meta.state_check import StateChecker
 from dwd.net.pki.peers import PeerKind
 from dwd.net.rpc.exchange.core.server import Call, ServerLimits
@@ -106,7 +106,7 @@ class MetaService(meta_pb2_grpc.MetaServicer):
     ) -> meta_pb2.TellLeadershipsReply:
         """Returns the groups that this node leads, and the eligible successors in each group."""
         _require_node(context)
-        return encode_leading(get_local_leaderships(self._host))
+        return encode_leaderships(get_local_leaderships(self._host))
 
     async def HandOver(self, request: meta_pb2.HandOverRequest, context: Any) -> meta_pb2.HandOverReply:
         """Transfers a group's leadership from this node to the requested node."""

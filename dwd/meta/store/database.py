@@ -33,7 +33,7 @@ from dwd.raft.core.configuration_codec import decode_configuration, encode_confi
 from dwd.raft.core.types import EMPTY_CONFIGURATION, SnapshotMeta
 from dwd.runtime import portable
 from dwd.runtime.failed_syncs import skip_closing_checkpoint
-from dwd.runtime.pinned_package import read_data
+from dwd.runtime.pinned_package import read_package_file
 from dwd.runtime.sqlite_errors import find_exhaustion_errno
 from dwd.runtime.system_errors import build_shortage_error
 
@@ -210,7 +210,7 @@ def application_id(group: GroupId) -> int:
 def schema_of(group: GroupId) -> str:
     """Returns the SQL that creates an empty database for this kind of group."""
     folder = Path(__file__).parents[1] / "schema"
-    return (read_data(folder / "common.sql") + read_data(folder / f"{group_kind(group)}.sql")).decode()
+    return (read_package_file(folder / "common.sql") + read_package_file(folder / f"{group_kind(group)}.sql")).decode()
 
 
 def create(connection: apsw.Connection, *, cluster: ClusterId, group: GroupId, version: int) -> None:
@@ -230,7 +230,7 @@ def create(connection: apsw.Connection, *, cluster: ClusterId, group: GroupId, v
         )
 
 
-def check_identity(
+def validate_database(
     connection: apsw.Connection, *, cluster: ClusterId, group: GroupId, versions: Versions, pages: bool = True
 ) -> None:
     """Checks that the database is intact, belongs to this cluster and group, and has a supported version.

@@ -64,7 +64,7 @@ def dry_run_migrations(
                         return DryRunResult(rows=rows, seconds=seconds, fault=_describe_failure(error))
                 step_seconds = clock.monotonic() - began
                 seconds += step_seconds
-                stop.wait(pacer.pause_after(step_seconds))
+                stop.wait(pacer.compute_pause(step_seconds))
         except apsw.InterruptError:
             stop.set()
         if stop.is_set():

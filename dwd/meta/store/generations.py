@@ -116,7 +116,7 @@ class Generations:
             self._remove(folder)
             self._files.sync_directory(self._directory)
 
-    def sweep_mirrors(self) -> None:
+    def delete_leftover_copies(self) -> None:
         """Deletes the database copies left by a split or merge. Call this only while no copy is in use."""
         for name in self._list_names():
             if name.startswith(MIRROR):
@@ -135,7 +135,7 @@ class Generations:
             self._files.remove(pointer)
             self._files.sync_directory(self._directory)
         self.remove_unused()
-        self.sweep_mirrors()
+        self.delete_leftover_copies()
 
     def _list_names(self) -> list[str]:
         return self._files.list(self._directory) if self._files.exists(self._directory) else []

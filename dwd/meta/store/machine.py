@@ -35,7 +35,7 @@ from dwd.meta.store.database import SqliteTx, translate_db_errors
 from dwd.meta.store.generations import Generations
 from dwd.meta.store.meter import Meter
 from dwd.meta.store.mirrors import Mirrors
-from dwd.meta.store.new_database import create_first, verify_snapshot
+from dwd.meta.store.new_database import create_first_database, verify_snapshot
 from dwd.meta.store.online_copy import copy_database
 from dwd.meta.store.row_hash import DEFINITION
 from dwd.meta.store.state_hash import StateHasher
@@ -123,11 +123,13 @@ class SqliteMachine:
         """The log position of the command being applied."""
         self._opened: _Open | None = None
         with translate_db_errors("opening the database"):
-            path = self._generations.live() or create_first(self._generations, cluster, group, versions.oldest, vfs)
+            path = self._generations.live() or create_first_database(
+                self._generations, cluster, group, versions.oldest, vfs
+            )
             self._recover_files(path)
             connection = database.connect(path, vfs=vfs)
             try:
-                database.check_identity(
+                database.validate_database(
                     connection, cluster=cluster, group=group, versions=versions, pages=not just_made
                 )
                 self._load(connection, path)
@@ -300,7 +302,7 @@ class SqliteMachine:
 
     def _recover_files(self, path: Path) -> None:
         self._generations.remove_unused()
-        self._generations.sweep_mirrors()
+        self._generations.delete_leftover_copies()
         reload_wal(self._files, path)
 
     def _note_replay(self, entries: Sequence[Entry]) -> None:

@@ -24,7 +24,7 @@ from dwd.meta.store.database import translate_db_errors
 from dwd.meta.store.generations import MIRROR
 from dwd.meta.store.online_copy import SPACE_LEFT_BYTES
 from dwd.runtime.files import Files
-from dwd.runtime.os_files import sync_draft
+from dwd.runtime.os_files import sync_temporary_file
 
 PAGES_A_STEP = 256
 """The pages copied per step. The group applies nothing while they are written and synced."""
@@ -98,7 +98,7 @@ class Mirrors:
         """Syncs the copy now, so that less remains to be synced while the shard is closed."""
         opened = self._files.open(self._path(child))
         try:
-            sync_draft(opened)
+            sync_temporary_file(opened)
         except StorageFailed:
             self.discard()  # a second sync would succeed without the lost pages
             raise

@@ -15,7 +15,7 @@ from dwd.meta.store.generations import Generations
 from dwd.raft.core.types import SnapshotMeta
 
 
-def create_first(generations: Generations, cluster: ClusterId, group: GroupId, version: int, vfs: str) -> Path:
+def create_first_database(generations: Generations, cluster: ClusterId, group: GroupId, version: int, vfs: str) -> Path:
     """Creates an empty database and makes it live.
 
     Raises Corrupt if an existing database has applied entries: its CURRENT file was lost, and it may be the last copy.
@@ -38,7 +38,7 @@ def verify_snapshot(
     """Raises Corrupt or VersionRefused unless `source` is the group's database at the expected position."""
     with closing(database.connect(source, vfs=vfs)) as connection:
         try:
-            database.check_identity(connection, cluster=cluster, group=group, versions=versions)
+            database.validate_database(connection, cluster=cluster, group=group, versions=versions)
             position = database.read_position(connection)
         except apsw.Error as error:
             raise Corrupt("meta.snapshot_damaged", f"the snapshot is corrupt: {error}") from error

@@ -154,7 +154,7 @@ def _dispatch_query(group: GroupId, reader: Reader, query: Query[Any]) -> Any:
     if isinstance(query, _OF_EVERY_GROUP):
         if group_kind(group) == "shard" and bounds.is_closed(reader):
             raise bounds.make_closed_error()
-        return applied_table.answer(reader, query)
+        return applied_table.run_query(reader, query)
     if group == CONTROL_GROUP:
         return control_read.answer(reader, query)
     if group == AUDIT_GROUP:

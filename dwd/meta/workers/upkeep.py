@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable
 
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
-from dwd.base.ids import GroupId, stamp_of
+from dwd.base.ids import GroupId, stamp_from_unix_ms
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import DAY_MS
 from dwd.meta.client import MetaClient
@@ -70,7 +70,7 @@ class UpkeepWorker:
         led = set(filter(client.leads, client.shards()))
         if client.view.topology().shard_map.last_group and led - self._trimmed:
             return 0.0
-        return min(idle.seconds_left(led, client.position, now) for idle in (self._drained, self._swept))
+        return min(idle.seconds_until_recheck(led, client.position, now) for idle in (self._drained, self._swept))
 
     async def work(self) -> Progress:
         more = False
@@ -122,12 +122,12 @@ class UpkeepWorker:
             return False
         options, unix_ms = self._options, self._clock.unix_ms()
         expire = ExpireAbandoned(
-            lists_before=stamp_of(max(0, unix_ms - int(options.list_hours * 3_600_000))),
-            uploads_before=stamp_of(max(0, unix_ms - int(options.upload_days * DAY_MS))),
+            lists_before=stamp_from_unix_ms(max(0, unix_ms - int(options.list_hours * 3_600_000))),
+            uploads_before=stamp_from_unix_ms(max(0, unix_ms - int(options.upload_days * DAY_MS))),
             limit=DRAIN_ROWS,
         )
         trim = TrimTombstones(
-            before=stamp_of(max(0, unix_ms - int(options.tombstone_hours * 3_600_000))), limit=DRAIN_ROWS
+            before=stamp_from_unix_ms(max(0, unix_ms - int(options.tombstone_hours * 3_600_000))), limit=DRAIN_ROWS
         )
         deadline = now + CALL_SECONDS
         expired = await self._client.shard(group, expire, deadline=deadline)

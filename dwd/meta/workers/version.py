@@ -100,5 +100,5 @@ class VersionWorker:
 def allowed_version(topology: Topology) -> int:
     """Returns the highest version that all nodes and the settings allow, or 0 if no node is known."""
     supported = min((row.version_newest for row in topology.nodes), default=0)
-    limit = VERSION_MAX.of(topology)
+    limit = VERSION_MAX.effective_value(topology)
     return supported if limit is None else min(supported, limit)

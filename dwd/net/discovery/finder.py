@@ -94,7 +94,7 @@ class Finder:
         """
         hints = self._table.hints
         first = select_round_candidates(
-            list_address_candidates(hints, hints.nodes(), (*also, *self._seeds)), self._rounds
+            list_address_candidates(hints, hints.list_other_nodes(), (*also, *self._seeds)), self._rounds
         )
         self._rounds += 1
         responders = await self._probe_candidates(first)

@@ -129,7 +129,7 @@ class Permit:
         if not self.left:
             self._limiter.mark_idle(self)
 
-    def shed(self) -> None:
+    def release_as_too_slow(self) -> None:
         """Releases the permit of a busy connection that is closed for being too slow."""
         _CUT.add(1, listener=self._limiter.name, reason=TOO_SLOW)
         self.release()

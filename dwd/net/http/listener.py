@@ -28,7 +28,7 @@ from dwd.base.clock import Clock
 from dwd.net.http.limiter import ConnectionLimiter, Permit
 from dwd.net.http.proxies import SIGNATURE_BYTES, SIGNATURES, Sender, TrustedProxies, read_proxy_header
 from dwd.net.http.refusal import SLOTS_MAX, RefusalProtocol, RefusalSlots
-from dwd.net.http.sockets import has_waited, measure_backlog, open_listening_sockets
+from dwd.net.http.sockets import is_silent_for, measure_backlog, open_listening_sockets
 from dwd.runtime import tls_transport
 from dwd.runtime.descriptors import RESERVED
 from dwd.runtime.observability.metrics import Audience, counter, gauge
@@ -225,7 +225,7 @@ class Listener:
             while excess > 0 and answers > 0:
                 accepted, address = listening.accept()
                 accepted.setblocking(False)
-                if self._refuses_with_tls and has_waited(accepted, FLOOD_WAIT_SECONDS):
+                if self._refuses_with_tls and is_silent_for(accepted, FLOOD_WAIT_SECONDS):
                     accepted.close()
                 else:
                     self._start_refusal(accepted, str(address[0]), is_flood=True)

@@ -69,7 +69,7 @@ class GuardedProtocol(RequestHandler):
         self._max_msg_queue_size = PIPELINED_MAX
         self._msg_queue_resume_size = PIPELINED_MAX - 1
 
-    def cut(self, reason: str) -> None:
+    def evict(self, reason: str) -> None:
         """Closes a connection that is waiting for a request. If part of a request has arrived, sends an error first."""
         transport = self.transport
         has_partial_head = self._place.held > 0 and not self._place.busy
@@ -92,7 +92,7 @@ class GuardedProtocol(RequestHandler):
         else:
             transport.write(BUSY_RESPONSE)
             transport.close()
-        self._place.shed()
+        self._place.release_as_too_slow()
         return True
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -100,7 +100,7 @@ class GuardedProtocol(RequestHandler):
         if self._place.left:
             self.force_close()
         else:
-            self._place.cut = self.cut
+            self._place.cut = self.evict
 
     def data_received(self, data: bytes) -> None:
         if self.body is not None and not self.body.is_eof() and self.transport is not None:

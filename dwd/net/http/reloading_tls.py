@@ -8,7 +8,7 @@ import structlog
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.user_files import read_keys
-from dwd.net.http.tls import load_pair, new_server_context
+from dwd.net.http.tls import load_chain_and_key, new_server_context
 from dwd.runtime.worker import Progress
 
 RELOAD_SECONDS = 30.0
@@ -51,7 +51,7 @@ class ReloadingTls:
     def _load(self) -> bytes:
         """Loads the certificate chain and key into the context, and returns the chain as PEM."""
         chain = read_keys(self._certificate)
-        load_pair(self.context, chain, read_keys(self._key))
+        load_chain_and_key(self.context, chain, read_keys(self._key))
         return chain
 
     def _stat_files(self) -> tuple[tuple[int, int], ...]:

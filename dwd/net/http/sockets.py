@@ -55,7 +55,7 @@ def has_sent_nothing(connection: socket.socket, seconds: float) -> bool:
     return not size and silence_ms >= seconds * 1_000
 
 
-def has_waited(connection: socket.socket, seconds: float) -> bool:
+def is_silent_for(connection: socket.socket, seconds: float) -> bool:
     """Returns whether the client has sent nothing for `seconds`, since its last bytes or else since connecting."""
     return _measure_input(connection)[0] >= seconds * 1_000
 

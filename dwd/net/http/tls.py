@@ -43,7 +43,7 @@ def new_client_context(authority: bytes = b"", *, system_too: bool = False) -> s
     return context
 
 
-def load_pair(context: ssl.SSLContext, chain: bytes, key: bytes) -> None:
+def load_chain_and_key(context: ssl.SSLContext, chain: bytes, key: bytes) -> None:
     """Gives the context a certificate chain and its key, both in PEM. Raises ssl.SSLError, OSError."""
     with _open_memory_file(chain) as chain_path, _open_memory_file(key) as key_path:
         context.load_cert_chain(chain_path, key_path, password=_reject_password_prompt)

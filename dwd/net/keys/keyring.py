@@ -134,7 +134,7 @@ class Keyring:
         if self._shared.refresh is not None:
             self._shared.refresh()
 
-    def has_keys_of(self, other: Keyring) -> bool:
+    def has_same_keys_as(self, other: Keyring) -> bool:
         """Returns whether both keyrings have the same keys and the same active version."""
         return self._shared.keys == other._shared.keys
 

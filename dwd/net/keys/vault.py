@@ -150,7 +150,7 @@ async def log_in(transit: Transit) -> tuple[str, int]:
     return _read_text(transit, path, auth, "client_token"), seconds
 
 
-def is_refusal(error: Unavailable) -> bool:
+def is_login_rejected(error: Unavailable) -> bool:
     """Returns whether Vault rejected the login, as opposed to failing to answer."""
     return error.fields.get("status") in _LOGIN_MEANINGS
 

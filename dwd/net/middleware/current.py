@@ -27,7 +27,7 @@ def bind_request(middleware: Middleware, request: Request) -> Iterator[None]:
         _current.reset(before)
 
 
-def is_serving() -> bool:
+def has_current_request() -> bool:
     """Returns whether the caller is running inside a request.
 
     If not, `record_audit_change` does nothing, so the caller need not look up the previous value for it.

@@ -77,7 +77,7 @@ def build_csr(key: bytes) -> bytes:
     return builder.sign(load_private_key(key), hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
 
 
-def check_pair(certificate: bytes, key: bytes) -> None:
+def check_key_matches(certificate: bytes, key: bytes) -> None:
     """Raises Corrupt unless `key` is the private key of `certificate`."""
     expected = load_certificate(certificate).public_key()
     if load_private_key(key).public_key() != expected:

@@ -35,7 +35,7 @@ from dwd.base.escaping import quote_for_shell
 from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, NodeId, hex_id, parse_hex_id
 from dwd.net.keys.node_encryption import NodeKeyPair, key_pair_of
-from dwd.net.pki.credentials import Credential, check_pair
+from dwd.net.pki.credentials import Credential, check_key_matches
 from dwd.net.pki.peers import check_cluster_id, check_validity, load_certificate, parse_identity
 from dwd.net.pki.renewal import Life, get_validity_period
 from dwd.net.pki.trust import authority_name, build_ca_bundle, find_issuer, parse_ca_bundle
@@ -168,7 +168,7 @@ def _verify_identity(directory: Path, identity: Identity, clock: Clock | None) -
     """Verifies that the key, certificate, CA and node ID match. Checks the dates only if given a clock."""
     credential = identity.credential
     try:
-        check_pair(credential.certificate, credential.key)
+        check_key_matches(credential.certificate, credential.key)
         certificate = load_certificate(credential.certificate)
         authority = find_issuer(certificate, credential.authority)
         peer = parse_identity(certificate, credential.cluster_id)

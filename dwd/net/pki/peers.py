@@ -26,7 +26,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument, Unauthenticated, VersionRefused
 from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, NodeId, hex_id, parse_hex_id
-from dwd.base.validation.fields import Refusal, TextField, declare
+from dwd.base.validation.fields import Refusal, TextField, register_field
 from dwd.base.validation.names import NAME_FORM
 from dwd.base.validation.rules import length_rule
 
@@ -35,7 +35,7 @@ NODE_DOMAIN = "node.dwd"
 NAMES_KEPT_MAX = 4_096
 """The most server names of nodes that are cached, to avoid building one for each message."""
 
-NAME = declare(
+NAME = register_field(
     TextField(
         name="operator.name",
         about="The name of an operator, as it appears in a certificate.",

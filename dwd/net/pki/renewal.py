@@ -52,7 +52,7 @@ def get_validity_period(certificate: x509.Certificate) -> Life:
     )
 
 
-def is_due(certificate: Life, authority: Life, lasting: timedelta, now_ms: int) -> bool:
+def is_renewal_due(certificate: Life, authority: Life, lasting: timedelta, now_ms: int) -> bool:
     """Returns whether to renew a node's certificate now. `lasting` is the configured lifetime.
 
     A certificate is also renewed if it has more than `lasting` left, for example after the setting was shortened.

@@ -158,7 +158,7 @@ class Guard(grpc.aio.ServerInterceptor):
                 try:
                     return await behaviour(request, context)
                 finally:
-                    self._live.leave(peer)
+                    self._live.remove_call(peer)
             except (grpc.aio.BaseError, asyncio.CancelledError):
                 status = "BROKEN_OFF"
                 raise
@@ -183,7 +183,7 @@ class Guard(grpc.aio.ServerInterceptor):
                     self._live.add_stream(stream)
                     return await behaviour(request, context)
                 finally:
-                    self._live.leave(peer)
+                    self._live.remove_call(peer)
                     if stream is not None:
                         self._live.remove_stream(stream)
             except asyncio.CancelledError:
@@ -206,7 +206,7 @@ class Guard(grpc.aio.ServerInterceptor):
         return handle_call
 
     async def _admit(self, method: str, context: Context, request: Any) -> Peer:
-        """Authenticates, authorizes and counts a call, or raises DwError. On success, call `LiveCalls.leave` later."""
+        """Authenticates, authorizes and counts a call, or raises DwError. Pair a success with `remove_call`."""
         peer: Peer | None = None
         try:
             if self._bearers is None:
@@ -230,7 +230,7 @@ class Guard(grpc.aio.ServerInterceptor):
                 "security.certificate_expired", f"the certificate of {peer} has expired", hint="renew the certificate"
             )
         self._admission.check(peer, method)
-        self._live.enter(peer)
+        self._live.add_call(peer)
         _caller.set(peer)
 
     def _sanitize_error(self, method: str, error: Exception) -> DwError:

@@ -35,10 +35,10 @@ class LiveCalls:
         return self._total
 
     @property
-    def streams(self) -> int:
+    def stream_count(self) -> int:
         return len(self._streams)
 
-    def enter(self, peer: Peer) -> None:
+    def add_call(self, peer: Peer) -> None:
         """Count a call. Raises Busy at a limit, and then nothing is counted."""
         if self._total >= self._limits.calls_max:
             raise Busy(
@@ -53,7 +53,7 @@ class LiveCalls:
         self._total += 1
         self._by_peer[peer.name] = peer_calls + 1
 
-    def leave(self, peer: Peer) -> None:
+    def remove_call(self, peer: Peer) -> None:
         self._total -= 1
         left = self._by_peer[peer.name] - 1
         if left:

@@ -169,9 +169,9 @@ class RpcServer:
         return self._live.end_streams(error, lambda _: True)
 
     @property
-    def streams(self) -> int:
+    def stream_count(self) -> int:
         """The number of streams being served."""
-        return self._live.streams
+        return self._live.stream_count
 
     def _build_credentials(self) -> grpc.ServerCredentials:
         return grpc.dynamic_ssl_server_credentials(

@@ -49,7 +49,7 @@ class ControlTopology:
         return self._layouts.get(epoch)
 
     def goal(self, bucket: str) -> Goal:
-        return GOAL.of(self._view.topology(), bucket=bucket)
+        return GOAL.effective_value(self._view.topology(), bucket=bucket)
 
     def _refresh(self) -> None:
         topology = self._view.topology()

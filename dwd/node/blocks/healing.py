@@ -27,7 +27,7 @@ from dwd.blocks.healing.repair_log import RepairLog
 from dwd.blocks.healing.repair_worker import RepairWorker
 from dwd.blocks.healing.rpc.rebuilds import GrpcRebuilds, serve_rebuilds
 from dwd.blocks.healing.salvage import Salvager
-from dwd.blocks.healing.telemetry import watch_healing
+from dwd.blocks.healing.telemetry import register_healing_gauges
 from dwd.blocks.healing.walker import Walker
 from dwd.blocks.placement.topology import Topology
 from dwd.blocks.store import ErasureBlockStore
@@ -92,7 +92,7 @@ async def open_healing(
         worker = RepairWorker(
             repairer=repairer, catalogue=catalogue, queue=queue, walker=walker, ledger=log, clock=clock
         )
-        unwatch = watch_healing(walker.sum_counts, lambda: len(queue.parked), clock)
+        unwatch = register_healing_gauges(walker.sum_counts, lambda: len(queue.parked), clock)
         storage.fragments.pacing.ceiling = float(settings.repair.bytes_per_second)
         try:
             yield HealContext(walker=walker, worker=worker, queue=queue, ledger=log, pacing=storage.fragments.pacing)
@@ -186,7 +186,7 @@ def watch_repair_pace(view: ControlView, storage: Storage, node: NodeId) -> None
     def apply_pace() -> None:
         topology = view.topology_or_none()
         if topology is not None:
-            storage.fragments.pacing.fixed = PACE.of(topology, node=node)
+            storage.fragments.pacing.fixed = PACE.effective_value(topology, node=node)
 
     view.watch(apply_pace)
     apply_pace()
@@ -194,7 +194,7 @@ def watch_repair_pace(view: ControlView, storage: Storage, node: NodeId) -> None
 
 def scrub_days(view: ControlView, node: NodeId) -> float:
     topology = view.topology_or_none()
-    return PERIOD_DAYS.default if topology is None else PERIOD_DAYS.of(topology, node=node)
+    return PERIOD_DAYS.default if topology is None else PERIOD_DAYS.effective_value(topology, node=node)
 
 
 def build_device_membership(

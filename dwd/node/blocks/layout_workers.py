@@ -78,7 +78,7 @@ class LayoutWorker:
             return await self._drop_staged_layout() if stale else Progress.IDLE
         if previous is not None and not self._has_settled(wanted):
             return Progress.IDLE
-        if not AUTOMATIC_LAYOUT.of(topology) and previous is not None:
+        if not AUTOMATIC_LAYOUT.effective_value(topology) and previous is not None:
             return Progress.IDLE if staged is not None and not stale else await self._stage(wanted, previous)
         return await self._apply(wanted, previous)
 

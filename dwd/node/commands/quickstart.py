@@ -67,10 +67,10 @@ def quickstart(
 
 
 def _print_welcome(folder: Path, settings: Settings) -> None:
-    from dwd.node.setup.quickstart import ENV, endpoint
+    from dwd.node.setup.quickstart import ENV, local_s3_url
 
     print_line(
-        f"dwd is serving S3 at {endpoint(settings)}, from {folder}\n\n"
+        f"dwd is serving S3 at {local_s3_url(settings)}, from {folder}\n\n"
         "One node with one disk keeps one copy of each object (profile none). If the disk fails, all data is lost.\n"
         "To keep more copies, add disks or nodes: `dwctl help start-small-and-grow`\n\n"
         f"In another terminal:\n  . {quote_for_shell(folder / ENV)}\n"

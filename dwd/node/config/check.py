@@ -15,7 +15,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.escaping import quote_for_shell
 from dwd.base.user_files import read_keys
-from dwd.net.http.tls import load_pair, new_server_context
+from dwd.net.http.tls import load_chain_and_key, new_server_context
 from dwd.net.keys.fips import OpenSsl, require_fips
 from dwd.net.pki import identity
 from dwd.net.pki.peers import check_validity, load_certificate
@@ -133,7 +133,7 @@ def _check_key_pair(listener: str, certificate: Path, key: Path, clock: Clock) -
         yield Fault(path=f"tls.{listener}_certificate", message=error.message, hint=error.hint)
         return
     try:
-        load_pair(new_server_context(), read_keys(certificate), read_keys(key))
+        load_chain_and_key(new_server_context(), read_keys(certificate), read_keys(key))
     except OSError as error:
         reason = getattr(error, "reason", None) or error
         yield Fault(path=f"tls.{listener}_key", message=f"{key} does not match {certificate}: {reason}")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dwd.base.frozen import frozen
-from dwd.base.validation.fields import Refusal, declare, field_error
+from dwd.base.validation.fields import Refusal, field_error, register_field
 from dwd.node.config.accepted import list_field_rules
 from dwd.node.config.load import sections_of, validate_setting
 from dwd.node.config.settings import Settings
@@ -31,4 +31,6 @@ def declare_settings() -> None:
     for section, model in sections_of(Settings).items():
         for key, field in model.model_fields.items():
             name = f"{section}.{key}"
-            declare(SettingField(name=name, about=field.description or "", accepts=tuple(list_field_rules(field))))
+            register_field(
+                SettingField(name=name, about=field.description or "", accepts=tuple(list_field_rules(field)))
+            )

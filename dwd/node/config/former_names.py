@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from dwd.base.frozen import frozen
-from dwd.base.releases import series_at
+from dwd.base.releases import series_for_active_version
 from dwd.features.upgrade.offline.catalogue import OFFLINE
 from dwd.features.upgrade.offline.settings_text import find_parent_table
 from dwd.node.config.faults import Fault
@@ -33,7 +33,7 @@ class FormerName:
     @property
     def fault(self) -> Fault:
         """The message for the operator. It is only a warning if the name `is_accepted`."""
-        message = f"was renamed to {self.now} in dwd {series_at(self.version).name}"
+        message = f"was renamed to {self.now} in dwd {series_for_active_version(self.version).name}"
         hint = "rename the variable" if self.found.isupper() else "run `dwd migrate`"
         if self.doubled:
             message, hint = f"{message}, and both are set", "keep one of them"

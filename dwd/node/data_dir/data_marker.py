@@ -13,7 +13,7 @@ from pathlib import Path
 
 from dwd.base.errors import Corrupt, VersionRefused
 from dwd.base.frozen import frozen
-from dwd.base.releases import SERIES, series_at
+from dwd.base.releases import SERIES, series_for_active_version
 from dwd.runtime.files import Files
 
 FORMAT = 2
@@ -49,7 +49,7 @@ def read_marker(files: Files, path: Path) -> DataMarker:
 
 def write_marker(files: Files, path: Path, *, cluster: str, node: str, version: int) -> None:
     """Writes node.json durably. Raises StorageFailed."""
-    series = series_at(version).name
+    series = series_for_active_version(version).name
     form = f"{FORMAT} (finalised at dwd {series})" if version > _FIRST.version else 1  # stored text
     content = {"format": form, "cluster_id": cluster, "node_id": node, "version": version, "series": series}
     files.write_durably(path, json.dumps(content).encode() + b"\n")

@@ -55,7 +55,7 @@ def lock_data_dir(files: Files, paths: Paths, *, cluster: ClusterId, node: NodeI
     try:
         fresh = not check_owner(files, paths, cluster=cluster, node=node)
         if fresh:
-            write_marker(files, paths.owner, cluster=cluster, node=hex_id(node), version=SERIES[0].version)
+            write_marker(files, paths.data_marker, cluster=cluster, node=hex_id(node), version=SERIES[0].version)
     except BaseException:
         os.close(descriptor)
         raise
@@ -67,16 +67,16 @@ def check_owner(files: Files, paths: Paths, *, cluster: ClusterId, node: NodeId)
 
     Raises VersionRefused for data of another node or a later series, StorageFailed for unknown files, and Corrupt.
     """
-    if not files.exists(paths.owner):
+    if not files.exists(paths.data_marker):
         unknown = sorted(set(files.list(paths.data)) - {paths.lock.name, "devices"})
         if unknown:
             raise StorageFailed(
                 "node.data_unknown",
-                f"{paths.data} contains {', '.join(unknown[:5])} but no {paths.owner.name}",
+                f"{paths.data} contains {', '.join(unknown[:5])} but no {paths.data_marker.name}",
                 hint="point node.data_dir at an empty directory, or at this node's data",
             )
         return False
-    marker = read_marker(files, paths.owner)
+    marker = read_marker(files, paths.data_marker)
     if marker.cluster != cluster or marker.node != hex_id(node):
         raise VersionRefused(
             "node.wrong_data",

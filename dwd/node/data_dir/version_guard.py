@@ -11,7 +11,7 @@ import structlog
 
 from dwd.base.errors import DwError, NotFound, VersionRefused
 from dwd.base.ids import CONTROL_GROUP
-from dwd.base.releases import SERIES, series_at
+from dwd.base.releases import SERIES, series_for_active_version
 from dwd.meta.client import MetaClient
 from dwd.meta.local import Consensus
 from dwd.net.pki.identity import mark_finalized
@@ -48,7 +48,7 @@ class VersionGuard:
         self._host = host
         self._meta = meta
         self._files = files
-        self._path = paths.owner
+        self._path = paths.data_marker
         self._on_outside = on_outside
         self._identity = paths.identity
         self._marked = 0
@@ -75,7 +75,9 @@ class VersionGuard:
             if (marker := read_marker(self._files, self._path)).version != version:
                 write_marker(self._files, self._path, cluster=marker.cluster, node=marker.node, version=version)
             # The identity outlives a data directory that was emptied.
-            mark_finalized(self._identity, series_at(version).name if version > SERIES[0].version else "")
+            mark_finalized(
+                self._identity, series_for_active_version(version).name if version > SERIES[0].version else ""
+            )
             self._marked = version
 
     def _require_supported(self) -> None:

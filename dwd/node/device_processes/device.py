@@ -24,7 +24,7 @@ from dwd.base.json_form import to_json
 from dwd.blocks.devices.device_facts import CLOSE_SECONDS, STATS_SECONDS, DeviceState, DeviceStats
 from dwd.node.device_processes.messages import STREAM_BYTES_MAX, NewStream, Pace, ProcessConfig, Report, Status
 from dwd.node.device_processes.server import DeviceServer
-from dwd.node.processes.calls import Handlers, IpcClient, answer_calls, log_defect
+from dwd.node.processes.calls import Handlers, IpcClient, log_if_bug, serve_ipc_calls
 from dwd.node.processes.child import ChildProcess, open_socket_pair, spawn
 from dwd.node.processes.methods import invoke
 from dwd.node.processes.supervisor import ProcessKind, WorkerProcess
@@ -129,11 +129,11 @@ class DeviceProcess:
         await self.reopen()
 
     async def reopen(self) -> None:
-        await self.update(DeviceServer.open)
+        await self.call_and_record_status(DeviceServer.open)
 
     async def check(self) -> None:
         with suppress(Unavailable):
-            await self.update(DeviceServer.check)
+            await self.call_and_record_status(DeviceServer.check)
 
     async def may_return(self) -> bool:
         """Returns whether the device is ready to be reopened. It never is after a failed write or sync."""
@@ -158,7 +158,7 @@ class DeviceProcess:
         """Invokes a method of `DeviceServer`. Raises what that raises, and Unavailable."""
         return await invoke(self._require_child().line, method, *arguments)
 
-    async def update(self, method: Callable[[Any, *Ts], Awaitable[Status]], *arguments: *Ts) -> None:
+    async def call_and_record_status(self, method: Callable[[Any, *Ts], Awaitable[Status]], *arguments: *Ts) -> None:
         """Invokes a method of `DeviceServer` that returns the new status, and records that status."""
         child = self._require_child()
         self.record_status(child, await invoke(child.line, method, *arguments))
@@ -218,7 +218,7 @@ class DeviceProcess:
     async def _start(self) -> AsyncIterator[_Child]:
         setup = self.setup
         async with AsyncExitStack() as stack:
-            tasks = await stack.enter_async_context(Tasks("device process", log_defect))
+            tasks = await stack.enter_async_context(Tasks("device process", log_if_bug))
             (heartbeats, its_heartbeats), (calls, its_calls) = (
                 await open_socket_pair(stack),
                 await open_socket_pair(stack),
@@ -229,7 +229,7 @@ class DeviceProcess:
             await heartbeats.write(to_json(config))
             with its_heartbeats, its_calls, its_streams:
                 process = spawn(stack, setup.module, setup.build, its_heartbeats.fileno(), config.calls, config.streams)
-            _ = tasks.spawn(answer_calls(calls, setup.calls, setup.clock, tasks), name="calls")
+            _ = tasks.spawn(serve_ipc_calls(calls, setup.calls, setup.clock, tasks), name="calls")
             child = self._child = _Child(self, process, IpcClient(heartbeats, setup.clock, tasks))
             child.streams = streams
             asyncio.get_running_loop().add_reader(streams, self._connect_sibling, streams)

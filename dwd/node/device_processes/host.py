@@ -19,7 +19,7 @@ from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS, ScrubState
 from dwd.blocks.devices.device_facts import DeviceOptions
 from dwd.blocks.devices.marker import Marker
 from dwd.blocks.devices.purges import Purges
-from dwd.blocks.devices.scrub_worker import ScrubWorker, choose_quiet_seconds
+from dwd.blocks.devices.scrub_worker import ScrubWorker, compute_idle_sleep_seconds
 from dwd.blocks.devices.volume_workers import SHORT_SECONDS, CompactionWorker, IndexWorker
 from dwd.blocks.rpc.server import Context
 from dwd.net.rpc.bulk.listener import BulkListener
@@ -29,8 +29,8 @@ from dwd.node.device_processes.device import DeviceProcess, ProcessSetup
 from dwd.node.device_processes.fragments import ProcessFragments, process_of
 from dwd.node.device_processes.messages import NewStream, Pace, ProcessConfig, Report
 from dwd.node.device_processes.server import DeviceServer, ShardServer
-from dwd.node.interpreter import options_of
-from dwd.node.processes.calls import log_defect
+from dwd.node.interpreter import build_process_options
+from dwd.node.processes.calls import log_if_bug
 from dwd.node.processes.methods import make_method_handlers
 from dwd.runtime.isolated_steps import IsolatedSteps
 from dwd.runtime.tasks import Tasks
@@ -41,12 +41,12 @@ class ProcessHost:
     """Manages the device processes. `on_restart` is called when a new process waits to open its device."""
 
     def __init__(self, node_context: NodeContext, build: str) -> None:
-        clock, self._tasks = node_context.clock, Tasks("device processes", log_defect)
+        clock, self._tasks = node_context.clock, Tasks("device processes", log_if_bug)
         self.fragments = ProcessFragments(node_context.identity.node_id, clock, self._tasks)
         self.purges, self.findings = Purges(clock), BadFragments()
         self.scrub_days: Callable[[], float] = lambda: PERIOD_DAYS.default
         self.on_restart: Callable[[], None] = lambda: None
-        self._processes, self._options = self.fragments.processes, options_of(node_context.settings)
+        self._processes, self._options = self.fragments.processes, build_process_options(node_context.settings)
         self.scrub = _Scrub(self._processes, self._tasks, lambda: self._build_pace().scrub_days)
         self.upkeep: tuple[Worker, ...] = tuple(
             _Steps(worker.name, self._processes, self._tasks) for worker in (IndexWorker, CompactionWorker)
@@ -62,7 +62,7 @@ class ProcessHost:
             pace=self._build_pace,
             on_report=self._handle_report,
             on_restart=self._notify_restart,
-            pass_local=self.pass_local,
+            pass_local=self.pass_local_socket,
         )
 
     async def open(self, path: Path, marker: Marker, options: DeviceOptions, _: Executor) -> DeviceProcess:
@@ -88,15 +88,15 @@ class ProcessHost:
         _ = await asyncio.gather(*(process.close() for process in self._processes.values()))
         await self._tasks.close()
 
-    def pass_local(self, device: DeviceId, connection: socket.socket) -> None:
+    def pass_local_socket(self, device: DeviceId, connection: socket.socket) -> None:
         """Passes a stream from another local process to the device's process. Raises Unavailable."""
         _ = process_of(self._processes, device).send_socket(connection, NewStream())
 
-    async def pass_bulk(self, device: DeviceId, bulk: BulkListener, context: Context) -> None:
+    async def pass_bulk_socket(self, device: DeviceId, bulk: BulkListener, context: Context) -> None:
         """Passes a bulk socket to the device's process. The daemon keeps a copy, to shut it down when the call ends."""
         process = process_of(self._processes, device)
         process.require_responsive()  # a refusal after the ticket would look like a firewall
-        async with bulk.admit(context) as connection:
+        async with bulk.accept_with_ticket(context) as connection:
             gone = process.send_socket(
                 connection, NewStream(caller=certificate_of(context), credential=bulk.credential)
             )
@@ -165,7 +165,7 @@ class _Scrub(_Steps):
 
     @property
     def quiet_seconds(self) -> float:
-        return choose_quiet_seconds(self.period_days)
+        return compute_idle_sleep_seconds(self.period_days)
 
     def states(self) -> dict[DeviceId, tuple[ScrubState, float]]:
         return {process.id: scrub for process in self._processes.values() if (scrub := process.status.scrub)}
@@ -173,10 +173,12 @@ class _Scrub(_Steps):
     async def order(self, order: str, devices: Collection[DeviceId], *, full_speed: bool) -> None:
         """Requests a scrub of the devices. `order` is the id of the request."""
         ordered = [process for process in self._list_serving() if process.id in devices]
-        _ = await self._orders.run(ordered, lambda process: process.update(DeviceServer.order_scrub, order, full_speed))
+        _ = await self._orders.run(
+            ordered, lambda process: process.call_and_record_status(DeviceServer.order_scrub, order, full_speed)
+        )
 
     async def drop_order(self, order: str) -> None:
         """Cancels the scrub request with the id `order` on all serving devices."""
         _ = await asyncio.gather(
-            *(process.update(DeviceServer.drop_scrub_order, order) for process in self._list_serving())
+            *(process.call_and_record_status(DeviceServer.drop_scrub_order, order) for process in self._list_serving())
         )

@@ -27,7 +27,7 @@ from dwd.node.device_processes.messages import STREAM_BYTES_MAX, NewStream, Proc
 from dwd.node.device_processes.rebuild_service import RebuildService
 from dwd.node.device_processes.server import DeviceServer, ShardClient
 from dwd.node.interpreter import GC_THRESHOLDS, prepare_process
-from dwd.node.processes.calls import IpcCall, IpcClient, Verb, answer_calls, log_defect
+from dwd.node.processes.calls import IpcCall, IpcClient, Verb, log_if_bug, serve_ipc_calls
 from dwd.node.processes.methods import make_method_handlers
 from dwd.runtime.allocator import TrimWorker
 from dwd.runtime.clock import SystemClock, SystemRng
@@ -64,7 +64,7 @@ async def _serve(descriptor: int, ports_of: PortsOf) -> None:
     _ = structlog.contextvars.bind_contextvars(device=hex_id(config.marker.device))
     async with AsyncExitStack() as stack:
         ports = await stack.enter_async_context(ports_of(config))
-        tasks = await stack.enter_async_context(Tasks("device process", log_defect))
+        tasks = await stack.enter_async_context(Tasks("device process", log_if_bug))
         calls = await SocketCarrier.from_socket(socket.socket(fileno=config.calls))
         host = DeviceHost(ports.fragments(ports.clock), ports.files, ports.clock)
         daemon = IpcClient(calls, ports.clock, tasks)
@@ -84,7 +84,7 @@ async def _serve(descriptor: int, ports_of: PortsOf) -> None:
             await host.close()
             return b""
 
-        await answer_calls(heartbeats, {**make_method_handlers(server), Verb.DRAIN: drain}, ports.clock, tasks)
+        await serve_ipc_calls(heartbeats, {**make_method_handlers(server), Verb.DRAIN: drain}, ports.clock, tasks)
 
 
 def _accept_stream(streams: socket.socket, handler: FragmentHandler, tasks: Tasks) -> None:

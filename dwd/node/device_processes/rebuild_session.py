@@ -28,7 +28,7 @@ from dwd.blocks.rpc.client import RemoteFragments
 from dwd.net.rpc.channels import Channels
 from dwd.node.device_processes.rebuild_calls import RebuildCall, RebuildReply
 from dwd.node.gateway_workers.local_socket import LocalDialer
-from dwd.node.processes.calls import CALL_SECONDS, log_defect
+from dwd.node.processes.calls import CALL_SECONDS, log_if_bug
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.clock import SystemRng
 from dwd.runtime.tasks import Tasks
@@ -52,7 +52,7 @@ class RebuildSession:
         call = from_json(RebuildCall, first_call)
         options, self._clock = call.options, clock
         self._cluster, self._reports, self._silent = _ClusterView(options.node, fetch), Reports(), set[NodeId]()
-        self._tasks = Tasks("rebuild", log_defect)
+        self._tasks = Tasks("rebuild", log_if_bug)
         self._channels = Channels(call.credential, self._cluster, on_silence=lambda node, _: self._silent.add(node))
         dialer = LocalDialer(self._channels, options.bulk, options.node, siblings)
         # Asking for the process of a device is harmless on a node that has none, and its greeting corrects this.

@@ -19,7 +19,7 @@ from typing import Protocol, TypeVar
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError, InvalidArgument, InvariantViolation, NotFound, SafetyRefused, Unavailable
 from dwd.base.ids import NodeId, stamp_ms
-from dwd.base.units import first_few, format_duration
+from dwd.base.units import format_duration, join_first_few
 from dwd.cluster.decommission.rpc.certificates import Held
 from dwd.meta.core.control.commands import AUTHORITIES_VERSION, DropAuthority, StageAuthority, SwitchAuthority
 from dwd.meta.core.control.queries import GetTopology, Topology
@@ -90,7 +90,9 @@ class Nodes:
             nodes, missing = await self.find_failing_nodes(is_so)
             if not missing:
                 return nodes
-            await job.report(done=len(nodes) - len(missing), total=len(nodes), blocker=f"{what}: {first_few(missing)}")
+            await job.report(
+                done=len(nodes) - len(missing), total=len(nodes), blocker=f"{what}: {join_first_few(missing)}"
+            )
             await job.wait(LOOK_SECONDS)
 
 
@@ -125,10 +127,12 @@ class RotateAuthorityKind:
         old = sorted(node.name for node in topology.nodes if node.version_newest < AUTHORITIES_VERSION)
         if old:
             raise SafetyRefused(
-                "authority.old_nodes", f"dwd is too old on these nodes: {first_few(old)}", hint="upgrade them first"
+                "authority.old_nodes",
+                f"dwd is too old on these nodes: {join_first_few(old)}",
+                hint="upgrade them first",
             )
         _, away = await self._nodes.find_failing_nodes(lambda _: True)
-        warnings = [f"the job waits until these nodes are back or removed: {first_few(away)}"] if away else []
+        warnings = [f"the job waits until these nodes are back or removed: {join_first_few(away)}"] if away else []
         if minutes == 0:
             warnings.append(
                 "no grace period: operators who run no dwctl command during the rotation will trust no node"
@@ -214,7 +218,7 @@ class RotateAuthorityKind:
 
     async def _activate_new_ca(self, job: RunningJob, name: str, old: str) -> None:
         while unaware := await self._tell_regions():
-            await job.report(blocker=f"regions that do not trust the new CA yet: {first_few(unaware)}")
+            await job.report(blocker=f"regions that do not trust the new CA yet: {join_first_few(unaware)}")
             await job.wait(LOOK_SECONDS)
         nodes = await self._nodes.wait_for(
             job, lambda held: name in held.trusted, "nodes that do not trust the new CA yet"
@@ -261,7 +265,7 @@ class DropAuthorityKind:
         if missing:
             raise SafetyRefused(
                 "authority.in_use",
-                f"these nodes are unreachable or still use a certificate from this CA: {first_few(missing)}",
+                f"these nodes are unreachable or still use a certificate from this CA: {join_first_few(missing)}",
                 hint="bring them back or remove them first; otherwise they would be locked out",
             )
         return JobPlan(

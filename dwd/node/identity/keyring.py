@@ -43,7 +43,7 @@ class KeyringSync:
             return
         try:
             latest = decrypt_keyring(self._identity.sealing, row.sealed_keyring)
-            if latest.active_version >= self._ring.active_version and not latest.has_keys_of(self._ring):
+            if latest.active_version >= self._ring.active_version and not latest.has_same_keys_as(self._ring):
                 if self._keep_at is not None:
                     write_private(self._keep_at, row.sealed_keyring)
                 self._ring.replace_keys(latest)

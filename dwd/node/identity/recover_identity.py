@@ -81,7 +81,7 @@ def recover_identity(
     paths = paths_of(settings)
     identity = identities.load(paths.identity, clock=clock, although_expired=True)
     require_not_removed(files, paths, identity)
-    if not files.exists(paths.owner):
+    if not files.exists(paths.data_marker):
         raise NotFound(
             "recover.no_data", f"{paths.data} contains no data of this node", hint="mount its disk, or use another node"
         )
@@ -113,7 +113,7 @@ def read_offline_control(paths: Paths, files: Files, cluster: ClusterId) -> Stop
     with translate_db_errors("reading the control group"):
         connection = database.connect_reader(live, vfs="")
         try:
-            database.check_identity(connection, cluster=cluster, group=CONTROL_GROUP, versions=KNOWN)
+            database.validate_database(connection, cluster=cluster, group=CONTROL_GROUP, versions=KNOWN)
             connection.execute("BEGIN")
             topology = read.topology(SqliteTx(connection))
             stamp = database.read_position(connection).stamp

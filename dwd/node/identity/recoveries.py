@@ -42,21 +42,23 @@ class Recovery:
 
 def read_recoveries(files: Files, paths: Paths) -> tuple[Recovery, ...]:
     """Returns the recorded recoveries, oldest first. An unreadable file is logged and counts as empty."""
-    if not files.exists(paths.recovered):
+    if not files.exists(paths.identity_recovery_file):
         return ()
     names = {field.name for field in fields(Recovery)}
     try:
-        entries = json.loads(files.read(paths.recovered))
+        entries = json.loads(files.read(paths.identity_recovery_file))
         return tuple(Recovery(**{name: entry[name] for name in names}) for entry in entries)
     except (ValueError, KeyError, TypeError, DwError):
-        _log.error("cannot read the record of identity recoveries", path=str(paths.recovered))
+        _log.error("cannot read the record of identity recoveries", path=str(paths.identity_recovery_file))
         return ()
 
 
 def record_recovery(files: Files, paths: Paths, recovery: Recovery) -> None:
     """Appends a recovery to the record durably. Raises StorageFailed."""
     recent = (*read_recoveries(files, paths), recovery)[-KEPT_MAX:]
-    write_private(paths.recovered, json.dumps([asdict(entry) for entry in recent], indent=2).encode() + b"\n")
+    write_private(
+        paths.identity_recovery_file, json.dumps([asdict(entry) for entry in recent], indent=2).encode() + b"\n"
+    )
 
 
 def log_recoveries(files: Files, paths: Paths) -> None:
@@ -65,7 +67,7 @@ def log_recoveries(files: Files, paths: Paths) -> None:
         _log.warning("this node's certificate was recovered", **asdict(recovery))
 
 
-def audit(files: Files, paths: Paths, credential: Credential, trail: AuditLog) -> None:
+def audit_identity_recovery(files: Files, paths: Paths, credential: Credential, trail: AuditLog) -> None:
     """Records an audit event each time the daemon starts with a recovered certificate."""
     if (recovery := _find_recovery(files, paths, credential)) is not None:
         trail.note(
@@ -81,7 +83,7 @@ def audit(files: Files, paths: Paths, credential: Credential, trail: AuditLog) -
         )
 
 
-def recovered_since(files: Files, paths: Paths, credential: Credential) -> datetime | None:
+def find_recovered_validity_start(files: Files, paths: Paths, credential: Credential) -> datetime | None:
     """Returns the start of the certificate's validity if a recovery issued it, or else None."""
     if _find_recovery(files, paths, credential) is None:
         return None

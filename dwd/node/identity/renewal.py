@@ -25,11 +25,11 @@ from dwd.net.pki import identity as identities
 from dwd.net.pki.authority import decrypt_authority
 from dwd.net.pki.credentials import Credential, certificate_pem, generate_key_and_csr
 from dwd.net.pki.peers import load_certificate
-from dwd.net.pki.renewal import Alarm, get_expiry_alarm, get_validity_period, is_due
+from dwd.net.pki.renewal import Alarm, get_expiry_alarm, get_validity_period, is_renewal_due
 from dwd.net.pki.trust import authority_name, build_ca_bundle, parse_ca_bundle
 from dwd.node.context import NodeContext
 from dwd.node.identity.certificate import NodeCertificate
-from dwd.node.identity.recoveries import recovered_since
+from dwd.node.identity.recoveries import find_recovered_validity_start
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
 from dwd.raft.host.clock_guard import ClockStatus
@@ -141,7 +141,7 @@ class CertificateWorker:
         standing = self._own.get_status()
         name = authority_name(signer)
         life = standing.authorities[name]
-        return standing.issuer != name or is_due(standing.life, life, self._lasting, self._clock.unix_ms())
+        return standing.issuer != name or is_renewal_due(standing.life, life, self._lasting, self._clock.unix_ms())
 
     def _should_delay(self) -> bool:
         """Returns whether to delay the renewal, because a wrong clock would produce an unusable certificate.
@@ -230,5 +230,5 @@ def build_certificate_worker(node_context: NodeContext, network: Network, metada
         clock=node_context.clock,
         lasting=timedelta(minutes=node_context.settings.identity.certificate_minutes),
         names=(node_context.settings.advertise.host,),
-        recovered_since=partial(recovered_since, node_context.files, node_context.paths),
+        recovered_since=partial(find_recovered_validity_start, node_context.files, node_context.paths),
     )

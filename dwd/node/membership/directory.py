@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from typing import assert_never
 
 from dwd.api.plugins.access import NODE_SERVICES, Access
-from dwd.api.plugins.registry import METHODS, require_method
+from dwd.api.plugins.registry import METHODS, require_may_call
 from dwd.base.errors import NotFound, PermissionDenied
 from dwd.base.ids import NodeId, hex_id
 from dwd.meta.core.control.queries import OperatorsAnswer, Topology
@@ -136,7 +136,7 @@ class Membership:
                 allowed = bool(access.roles)
                 role = self.role_of(peer)
                 if allowed:
-                    require_method(role, method)
+                    require_may_call(role, method)
             case PeerKind.JOIN:
                 allowed = access.joiners
             case PeerKind.BEARER | PeerKind.REGION:

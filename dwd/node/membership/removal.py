@@ -98,16 +98,16 @@ def write_removed(files: Files, paths: Paths, identity: Identity, told_by: NodeI
         "unix_ms": clock.unix_ms(),
         "told_by": hex_id(told_by),
     }
-    files.write_durably(paths.removed, json.dumps(content).encode() + b"\n")
+    files.write_durably(paths.removal_marker, json.dumps(content).encode() + b"\n")
     return removed_self_error(identity.node_id, paths)
 
 
 def require_not_removed(files: Files, paths: Paths, identity: Identity) -> None:
     """Raises SafetyRefused if this node was removed. Ignores a malformed record, or one of another identity."""
-    if not files.exists(paths.removed):
+    if not files.exists(paths.removal_marker):
         return
     try:
-        record = json.loads(files.read(paths.removed))
+        record = json.loads(files.read(paths.removal_marker))
         is_own = (record["cluster_id"], record["node_id"]) == (identity.cluster_id, hex_id(identity.node_id))
     except (ValueError, KeyError, TypeError):
         return

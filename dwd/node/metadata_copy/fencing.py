@@ -17,7 +17,7 @@ from dwd.node.metadata_copy.search import ask_devices
 _log = structlog.get_logger("dwd.node")
 
 
-def supersede_if_fenced(context: NodeContext) -> None:
+def discard_copies_if_fenced(context: NodeContext) -> None:
     """Marks this node's metadata copies as unusable if its cluster was recovered without it.
 
     This call blocks. Call it only after the copy worker has stopped.

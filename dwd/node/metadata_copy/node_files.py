@@ -27,14 +27,15 @@ def read_node_files(files: Files, paths: Paths) -> NodeFiles:
 
     Raises StorageFailed if a required file is missing, so that a lost directory never overwrites its copy.
     """
-    optional = (paths.known_devices, paths.peers, paths.addresses, paths.recovered, paths.restore_order)
+    optional = (paths.known_devices, paths.peers, paths.addresses, paths.identity_recovery_file, paths.restore_order)
     required = (paths.keyring, *(paths.identity / name for name in (AUTHORITY_FILE, NODE_FILE, IDENTITY_FILE)))
     migrations = files.list(paths.migrations) if files.exists(paths.migrations) else []
     data = (paths.recovery, *(paths.migrations / name for name in migrations if name.endswith(".json")))
     return NodeFiles(
         identity={path.name: files.read(path) for path in (*filter(files.exists, optional), *required)},
         data={
-            str(path.relative_to(paths.data)): files.read(path) for path in (*filter(files.exists, data), paths.owner)
+            str(path.relative_to(paths.data)): files.read(path)
+            for path in (*filter(files.exists, data), paths.data_marker)
         },
     )
 

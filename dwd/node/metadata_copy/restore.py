@@ -106,7 +106,7 @@ def restore_metadata(
                 if configured.path.is_relative_to(paths.data):
                     files.make_directory(configured.path)
             StartTokens(paths, files, rng).drop_tokens(paths.data)
-            files.rename(paths.data / RESTORING, paths.owner)
+            files.rename(paths.data / RESTORING, paths.data_marker)
             files.sync_directory(paths.data)
     return Restored(device=device, manifest=manifest, identity=needs_identity, data=needs_data, warnings=(*warnings,))
 
@@ -179,7 +179,7 @@ def _find_later_writes(settings: Settings, used: Path, tolerated_seconds: float)
 
 
 def _prepare_directories(files: Files, paths: Paths, manifest: Manifest) -> None:
-    if files.exists(paths.owner) or (files.exists(paths.data) and not files.exists(paths.data / RESTORING)):
+    if files.exists(paths.data_marker) or (files.exists(paths.data) and not files.exists(paths.data / RESTORING)):
         harmless = {paths.lock.name, "devices", "lost+found", f".{RESTORING}.new"}
         if not harmless.issuperset(files.list(paths.data)):
             check_owner(files, paths, cluster=manifest.cluster, node=manifest.node)
@@ -216,7 +216,7 @@ def _rebuild_data(
             raise SafetyRefused("metadata_copy.outdated", "; ".join(warnings), hint=hint)
         try:
             contents = dict(decrypt_node_files(key, manifest.node_files).data)
-            files.write_durably(paths.data / RESTORING, contents.pop(paths.owner.name))
+            files.write_durably(paths.data / RESTORING, contents.pop(paths.data_marker.name))
             _remove_partial_data(files, paths)
             Rebuilder(files, paths, device, manifest, key).run(rng)
         except Corrupt as error:

@@ -53,7 +53,7 @@ class Cut:
     reshardings: tuple[Resharding, ...]
 
     @property
-    def content(self) -> object:
+    def change_key(self) -> object:
         """A value for detecting changes. If it is equal for two cuts, the later cut has nothing new to write."""
         positions = [(group, status.replica, status.applied) for group, status in self.groups.items()]
         return () if self.superseded else (positions, self.nodes, self.devices, self.node_files)
@@ -167,7 +167,7 @@ class CopySource:
     def _check(self, connection: apsw.Connection, group: GroupId) -> None:
         """Checks the database, so that a file corrupted by a failing disk does not replace a good snapshot."""
         with database.translate_db_errors("checking the database"):
-            database.check_identity(connection, cluster=self._cluster, group=group, versions=KNOWN)
+            database.validate_database(connection, cluster=self._cluster, group=group, versions=KNOWN)
 
     def _find_database(self, group: GroupId) -> Path:
         path = Generations(folder_of(self._root, group), self._files).live()

@@ -104,13 +104,13 @@ class CopyTarget:
         return self._update.error or self._snapshot.error
 
     @property
-    def is_following(self) -> bool:
+    def is_being_updated(self) -> bool:
         return self.is_active and self._update.error is None
 
     @property
     def is_out_of_space(self) -> bool:
         """Whether the copy is stuck because its log entries or a required snapshot do not fit."""
-        return isinstance(self.error, NoSpace) and (not self.is_following or self.logged_at > self.committed_at)
+        return isinstance(self.error, NoSpace) and (not self.is_being_updated or self.logged_at > self.committed_at)
 
     def load(self) -> None:
         """Starts to read the device's manifest, unless the manifest is already loaded."""
@@ -224,7 +224,7 @@ class CopyTarget:
     def _find_scope(self) -> tuple[Scope, int]:
         context, file_system = self._context, self.path.stat().st_dev
         is_forced = context.settings.blocks.metadata_copy is MetadataCopyMode.ALWAYS
-        if is_forced or file_system != context.paths.owner.stat().st_dev:
+        if is_forced or file_system != context.paths.data_marker.stat().st_dev:
             return Scope.EVERYTHING, file_system
         return Scope.NOTHING if file_system == context.paths.identity.stat().st_dev else Scope.IDENTITY, file_system
 

@@ -138,7 +138,7 @@ class MetadataCopy:
             del self._waiters[reached]
 
     def _list_working_targets(self) -> list[CopyTarget]:
-        return [target for target in self._targets if target.is_following and target.scope is Scope.EVERYTHING]
+        return [target for target in self._targets if target.is_being_updated and target.scope is Scope.EVERYTHING]
 
     def _handle_task_end(self, key: tuple[DeviceId, Path]) -> None:
         target = self._known[key]

@@ -85,7 +85,7 @@ class CopyWriter:
 
     def has_reached(self, cut: Cut) -> bool:
         """Returns whether the manifest on the disk is up to date with the state captured in `cut`."""
-        return not self._finished and self._content == cut.content
+        return not self._finished and self._content == cut.change_key
 
     async def advance(self, cut: Cut) -> bool:
         """Copies the log entries up to `cut`, and returns whether that state can now be restored. Raises DwError."""
@@ -258,7 +258,7 @@ class CopyWriter:
             log=tuple(self._log.values()),
         )
         await self._send(manifest)
-        self.stored, self._content = manifest, cut.content
+        self.stored, self._content = manifest, cut.change_key
         self._committed = {segment.number for segment in manifest.segments}
 
     async def _delete_unused_segments(self) -> None:

@@ -135,7 +135,7 @@ class IpcClient:
         return bytes(answer[1:])
 
 
-async def answer_calls(carrier: SocketCarrier, handlers: Handlers, clock: Clock, tasks: Tasks) -> None:
+async def serve_ipc_calls(carrier: SocketCarrier, handlers: Handlers, clock: Clock, tasks: Tasks) -> None:
     """Serves an `IpcClient` until its process exits. Handlers start in the order of their calls."""
 
     async def run_handler(request: memoryview) -> Pieces:
@@ -166,7 +166,7 @@ async def answer_calls(carrier: SocketCarrier, handlers: Handlers, clock: Clock,
         carrier.cut()
 
 
-def log_defect(task: str, error: BaseException) -> None:
+def log_if_bug(task: str, error: BaseException) -> None:
     """Logs a task that failed because of a bug. The code that awaits the task handles its other errors."""
     if isinstance(error, InvariantViolation) or not isinstance(error, DwError):
         _log.error("a task between the daemon and one of its processes failed", task=task, exc_info=error)
@@ -182,7 +182,7 @@ class _Rules:
     def refusal(self, request: memoryview, error: Exception) -> Pieces:
         """Encodes an error response. A bug is logged and reported as an internal error."""
         if isinstance(error, InvariantViolation) or not isinstance(error, DwError):
-            log_defect(Verb(request[0]).name, error)
+            log_if_bug(Verb(request[0]).name, error)
             error = (OutcomeUnknown if request[0] == Verb.PROPOSE else DwError)("gateway.failed", "internal error")
         return _FAILED, wire.encode(error)
 

@@ -72,7 +72,7 @@ class Listeners:
             worker_pool = WorkerPool(node_context, metadata)
             context = build_feature_context(background, worker_pool, lag, shutdown, feature_stack)
             for name, check in (start_checks or {}).items():
-                context.health.add_started(name, check)
+                context.health.add_startup_check(name, check)
             declare_settings()
             admin_tls, s3_tls = _load_certificates(background)
             options = gateway_options(settings, node_context.descriptors.s3, s3_tls)
@@ -141,7 +141,7 @@ async def _start_s3(
     sockets = await open_s3_sockets(options, copies=workers or 1)
     background.metadata.client.freshness.start_grace_period()
     if workers:
-        health.add_started("gateway workers", worker_pool.why_not_started)
+        health.add_startup_check("gateway workers", worker_pool.why_not_started)
         fragments = FragmentServer(background.storage.fragments, node_context.clock)
         handler = WorkerRpcHandler(
             background.network,
@@ -152,8 +152,8 @@ async def _start_s3(
             node_context.middleware,
             stopping=background.survival.door.get_stop_admission,
             pins=background.object_context.pins,
-            await_first_check=background.regions.await_first_check,
-            pass_local=host.pass_local if isinstance(host := background.storage.host, ProcessHost) else None,
+            await_first_check=background.regions.wait_for_rollback_check,
+            pass_local=host.pass_local_socket if isinstance(host := background.storage.host, ProcessHost) else None,
         )
         await stack.enter_async_context(worker_pool.run_workers(s3, sockets, handler))
     else:

@@ -106,26 +106,26 @@ def build_health_checks(node: NodeId, network: Network, metadata: Metadata, back
         return ""
 
     def check_placement() -> str:
-        if check_layout() or not AUTOMATIC_LAYOUT.of(metadata.client.view.topology()):
+        if check_layout() or not AUTOMATIC_LAYOUT.effective_value(metadata.client.view.topology()):
             return ""
-        return why_not_placed(background.topology.layout(), background.topology.devices().values(), node)
+        return why_not_in_layout(background.topology.layout(), background.topology.devices().values(), node)
 
-    health.add_started("certificate", network.certificate.check)
-    health.add_started("control", check_control)
-    health.add_started(
+    health.add_startup_check("certificate", network.certificate.check)
+    health.add_startup_check("control", check_control)
+    health.add_startup_check(
         "layout", lambda: check_layout() or (background.disks.why_starting() if background.disks else "")
     )
-    health.add_ready("devices", lambda: why_no_devices(metadata.client.view.topology_or_none(), node))
-    health.add_ready("draining", lambda: why_draining(metadata.client.view.topology_or_none(), node))
-    health.add_ready("space", lambda: why_no_space(metadata.host, metadata.client.disk_shortages, node))
-    health.add_ready("failover", background.survival.door.why_not_ready)
-    health.add_ready("disks", background.regions.why_not_ready)
+    health.add_readiness_check("devices", lambda: why_no_devices(metadata.client.view.topology_or_none(), node))
+    health.add_readiness_check("draining", lambda: why_draining(metadata.client.view.topology_or_none(), node))
+    health.add_readiness_check("space", lambda: why_no_space(metadata.host, metadata.client.disk_shortages, node))
+    health.add_readiness_check("failover", background.survival.door.why_not_ready)
+    health.add_readiness_check("disks", background.regions.why_not_ready)
     if background.node_context.settings.kubernetes.stateful_set:
         # `helm --wait` and `kubectl rollout status` go by readiness, and whatever follows them writes at once.
-        health.add_ready("placed", check_placement)
+        health.add_readiness_check("placed", check_placement)
     catching_up = CatchUpCheck(metadata.host, background.node_context.clock)
     _ = background.tasks.spawn(catching_up.run(metadata.client.freshness.is_fresh), name="catching up")
-    health.add_ready("replicas", catching_up.why_not_ready)
+    health.add_readiness_check("replicas", catching_up.why_not_ready)
     return health
 
 
@@ -147,7 +147,7 @@ def why_no_space(host: Host, shortages: DiskShortages, node: NodeId) -> str:
     return f"the metadata disk is full ({reason}); free space on the file system of data_dir"
 
 
-def why_not_placed(layout: Layout, devices: Iterable[DeviceView], node: NodeId) -> str:
+def why_not_in_layout(layout: Layout, devices: Iterable[DeviceView], node: NodeId) -> str:
     """Returns a not-ready reason while a new node is missing from the layout, and otherwise an empty string.
 
     The `auto` profile ignores a node until the layout includes it.

@@ -55,7 +55,9 @@ def make_rest_server(background: Background, context: FeatureContext, tls: Reloa
 async def _load_endpoints(context: FeatureContext, health_endpoints: Sequence[Endpoint]) -> Sequence[Endpoint]:
     assemble = await lazy.load("dwd.api.rest.description:all_endpoints")
     feature_endpoints = [
-        endpoint for endpoints_of in await asyncio.to_thread(REST_ENDPOINTS.all) for endpoint in endpoints_of(context)
+        endpoint
+        for endpoints_of in await asyncio.to_thread(REST_ENDPOINTS.load_all)
+        for endpoint in endpoints_of(context)
     ]
     invoker = AdminInvoker(context.servicer, context.middleware)  # the authenticator checks the freshness
     return await asyncio.to_thread(assemble, invoker, feature_endpoints, health_endpoints)

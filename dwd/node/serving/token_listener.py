@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dwd.api.admin.rpc.handlers import AdminHandlers
 from dwd.api.admin.tokens import role_of_bearer
-from dwd.api.plugins.registry import METHODS, require_method
+from dwd.api.plugins.registry import METHODS, require_may_call
 from dwd.api.rest.authentication import bearer_of, read_authorization, require_valid_token
 from dwd.base.clock import Clock
 from dwd.base.errors import PermissionDenied
@@ -50,7 +50,7 @@ class TokenAdmission:
         access = METHODS.get(method)
         if access is None:
             raise PermissionDenied("rpc.not_allowed", f"{peer} is not allowed to call {method}")
-        require_method(role_of_bearer(self._view, peer), method)
+        require_may_call(role_of_bearer(self._view, peer), method)
         if not access.without_control:
             self._freshness.require()
 

@@ -20,7 +20,7 @@ from dwd.node.metadata_copy.search import require_nothing_to_restore
 from dwd.runtime import portable
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.files import Files
-from dwd.runtime.processes import listening_ports, lock_holder
+from dwd.runtime.processes import find_lock_holder, listening_ports
 
 
 def find_config_faults(settings: Settings, files: Files, *, clock: Clock) -> list[Fault]:
@@ -47,7 +47,7 @@ def _find_own_ports(settings: Settings, paths: Paths) -> Container[int]:
 
     Returns all configured ports if that daemon cannot be inspected.
     """
-    daemon_pid = lock_holder(paths.lock)
+    daemon_pid = find_lock_holder(paths.lock)
     if daemon_pid is None:
         return ()
     ports = listening_ports(daemon_pid)

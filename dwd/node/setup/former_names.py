@@ -5,5 +5,5 @@ from dwd.features.backup import saved_kinds
 
 TABLES = saved_kinds.collect_table_rules()
 RECORDS = saved_kinds.collect_record_rules()
-SAVED_RECORDS = saved_kinds.collect_saved_records()
-saved_kind, to_do = saved_kinds.saved_kind, saved_kinds.describe_manual_step
+SAVED_RECORDS = saved_kinds.collect_saved_kinds()
+saved_kind, to_do = saved_kinds.find_backup_rule, saved_kinds.describe_manual_step

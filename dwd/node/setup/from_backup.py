@@ -23,7 +23,7 @@ from dwd.features.backup.restore.source import requested_view
 from dwd.meta.core.control.remotes import AUTHORITY_BYTES_MAX
 from dwd.meta.core.control.rows import KeySource, RemoteRow
 from dwd.net.keys.remote_keys import encode_remote_keys
-from dwd.objects.s3client.credentials import host_keys
+from dwd.objects.s3client.credentials import read_host_credentials
 
 REMOTE = "backup-origin"
 _S3 = "s3://"
@@ -55,7 +55,7 @@ async def _read_repository_secret(location: str, identity: Identity, spec: Resto
 def _make_remote() -> SavedRemote:
     """Builds a remote from this machine's AWS settings, so that every node can reach the backup's S3 server."""
     profile, server, _ = read_aws_config()
-    keys, bundle = host_keys(profile), os.environ.get("AWS_CA_BUNDLE")
+    keys, bundle = read_host_credentials(profile), os.environ.get("AWS_CA_BUNDLE")
     authority = read_keys(Path(bundle)) if bundle and not server.endpoint.startswith("http://") else b""
     if len(authority) > AUTHORITY_BYTES_MAX:
         hint = "keep only the server's CA in the file; the system CAs are always trusted"

@@ -84,7 +84,7 @@ async def join(settings: Settings, token_text: str, *, clock: Clock, rng: Rng) -
         node_id=pending.node, node_name=settings.node.name, credential=credential, sealing=pending.sealing
     )
     identities.create(paths.identity, identity)
-    paths.joining.unlink(missing_ok=True)
+    paths.pending_join_file.unlink(missing_ok=True)
     return identity
 
 
@@ -106,9 +106,9 @@ def _load_joined_identity(paths: Paths, token_text: str, clock: Clock) -> Identi
 
 def _load_or_start_join(paths: Paths, rng: Rng) -> _Pending:
     """Returns the join in progress, or starts one."""
-    if portable.exists(paths.joining):
+    if portable.exists(paths.pending_join_file):
         try:
-            document = json.loads(paths.joining.read_text())
+            document = json.loads(paths.pending_join_file.read_text())
             return _Pending(
                 node=NodeId(parse_hex_id(document["node_id"])),
                 request=document["request"].encode(),
@@ -117,7 +117,9 @@ def _load_or_start_join(paths: Paths, rng: Rng) -> _Pending:
             )
         except (ValueError, KeyError, TypeError, DwError) as error:
             raise Corrupt(
-                "join.state_damaged", f"cannot read {paths.joining}", hint="delete the file and join with a new token"
+                "join.state_damaged",
+                f"cannot read {paths.pending_join_file}",
+                hint="delete the file and join with a new token",
             ) from error
     csr, sealing = generate_key_and_csr(), new_key_pair()
     pending = _Pending(node=NodeId(rng.bits(ID_BITS)), request=csr.request, key=csr.key, sealing=sealing)
@@ -127,5 +129,5 @@ def _load_or_start_join(paths: Paths, rng: Rng) -> _Pending:
         "key": pending.key.decode(),
         "sealing": sealing.private.hex(),
     }
-    write_private(paths.joining, json.dumps(document).encode())
+    write_private(paths.pending_join_file, json.dumps(document).encode())
     return pending

@@ -23,7 +23,7 @@ from dwd.node.config.settings import Settings
 from dwd.node.identity.operator_issue import issue_operator_certificate
 from dwd.node.setup.desired_state import DesiredState
 from dwd.node.setup.initialise import FIRST_USER
-from dwd.node.setup.quickstart import publish_key, read_given_key_id, record_given_key_id
+from dwd.node.setup.quickstart import read_given_key_id, record_given_key_id, write_key_files
 from dwd.objects.values import Caller
 
 OPERATOR_NAME = "quickstart"
@@ -48,7 +48,7 @@ async def provision(folder: Path, settings: Settings, desired: DesiredState, con
                 await _apply_file(context, settings, desired.file, folder / ".apply")
             if desired.key is not None:
                 await _set_key(context, folder, desired.key)
-                await asyncio.to_thread(publish_key, folder, settings, desired.key)
+                await asyncio.to_thread(write_key_files, folder, settings, desired.key)
             await _create_buckets(context, desired.buckets)
         except DwError as error:
             if exit_code(error) not in _TEMPORARY:
@@ -98,13 +98,13 @@ async def _set_key(context: AdminContext, folder: Path, key: AccessKey) -> None:
     own_ids = {row.access_key for row in (await users.read_user(context, FIRST_USER)).keys}
     is_current = False
     with suppress(NotFound):
-        is_current = await users.has_secret(context, key.id, key.secret)
+        is_current = await users.matches_key_secret(context, key.id, key.secret)
         if key.id not in own_ids:
             raise Conflict("quickstart.key_taken", f"the key in {KEY_ID} is another user's", hint="choose another ID")
     stale_ids = {await asyncio.to_thread(read_given_key_id, folder)} - {key.id}
     if not is_current:  # nothing is deleted unless the new key can be created
-        iam.require_active(context)
-        await users.require_new_to_regions(context, key.id)
+        iam.require_iam_support(context)
+        await users.require_unused_key_id(context, key.id)
         stale_ids.add(key.id)
     for stale_id in stale_ids & own_ids:
         await users.delete_access_key(context, stale_id)

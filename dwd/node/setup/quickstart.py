@@ -18,7 +18,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from dwd.base.client_variables import CONTEXT_VARIABLE, s3_variables, shell_lines
+from dwd.base.client_variables import CONTEXT_VARIABLE, format_shell_exports, s3_variables
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.user_files import read_text
@@ -101,7 +101,7 @@ def record_given_key_id(folder: Path, key_id: str) -> None:
         write_private(folder / GIVEN_KEY_ID, key_id.encode())
 
 
-def publish_key(folder: Path, settings: Settings, key: AccessKey) -> None:
+def write_key_files(folder: Path, settings: Settings, key: AccessKey) -> None:
     """Writes the access key to the store owner's credential files. Skips files whose secret key was removed."""
     fields = {"access_key": key.id, "secret_key": key.secret}
     for path in (folder / OPERATOR / "cluster.json", folder / OPERATOR / "s3.json"):
@@ -156,11 +156,11 @@ def _write_env(folder: Path, settings: Settings) -> None:
         key = json.loads((folder / OPERATOR / "s3.json").read_text())
     except (OSError, ValueError):
         return
-    variables = s3_variables({**key, "endpoint": endpoint(settings)}) | {CONTEXT_VARIABLE: str(folder / OPERATOR)}
-    write_private(folder / ENV, "".join(f"{line}\n" for line in shell_lines(variables)).encode())
+    variables = s3_variables({**key, "endpoint": local_s3_url(settings)}) | {CONTEXT_VARIABLE: str(folder / OPERATOR)}
+    write_private(folder / ENV, "".join(f"{line}\n" for line in format_shell_exports(variables)).encode())
 
 
-def endpoint(settings: Settings) -> str:
+def local_s3_url(settings: Settings) -> str:
     """Returns the URL of S3 for clients on this machine."""
     address = settings.listen.s3
     host_and_port = f"localhost:{address.port}" if address.is_wildcard else address

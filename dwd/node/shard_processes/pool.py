@@ -19,7 +19,7 @@ from dwd.meta.store.delegating_machine import MachineProcess
 from dwd.meta.store.meter import Meter
 from dwd.node.interpreter import ProcessOptions
 from dwd.node.processes.build import compute_build_id
-from dwd.node.processes.calls import IpcClient, log_defect
+from dwd.node.processes.calls import IpcClient, log_if_bug
 from dwd.node.processes.child import EXIT_SECONDS, ChildProcess, open_socket_pair, spawn
 from dwd.node.processes.methods import invoke
 from dwd.node.processes.supervisor import ProcessKind, WorkerProcess
@@ -123,7 +123,7 @@ class ShardProcesses:
         self._choices: list[_Child] = []
         self._lock = threading.Lock()
 
-    def choose(self, machine: int) -> MachineProcess | None:
+    def assign_process(self, machine: int) -> MachineProcess | None:
         """Assigns a state machine to the process that has the fewest. Returns None unless all processes are serving.
 
         Implements `ChooseProcess`, and may be called on any thread.
@@ -139,7 +139,7 @@ class ShardProcesses:
     async def run_processes(self) -> AsyncIterator[None]:
         """Runs the processes for the duration of the block, without waiting for them to start."""
         build = await asyncio.to_thread(compute_build_id)
-        async with Tasks("shard processes", log_defect) as tasks:
+        async with Tasks("shard processes", log_if_bug) as tasks:
             for number in range(1, self._count + 1):
                 fields, start = {"shard_process": number}, partial(self._start, number, build)
                 kind = ProcessKind(name="shard process", fields=fields, count_replacement=lambda: _REPLACED.add(1))
@@ -166,7 +166,7 @@ class ShardProcesses:
     @asynccontextmanager
     async def _start(self, number: int, build: str) -> AsyncIterator[_Child]:
         async with AsyncExitStack() as stack:
-            tasks = await stack.enter_async_context(Tasks("shard process", log_defect))
+            tasks = await stack.enter_async_context(Tasks("shard process", log_if_bug))
             heartbeats, child_socket = await open_socket_pair(stack)
             connections, inherited = list[Connection](), list[int]()
             with child_socket, ExitStack() as child_ends:

@@ -24,7 +24,7 @@ from dwd.meta.store.machine_server import MachineServer
 from dwd.meta.store.meter import Meter
 from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
 from dwd.node.interpreter import GC_THRESHOLDS, ProcessOptions, prepare_process
-from dwd.node.processes.calls import IpcCall, Verb, answer_calls, log_defect
+from dwd.node.processes.calls import IpcCall, Verb, log_if_bug, serve_ipc_calls
 from dwd.node.processes.methods import make_method_handlers
 from dwd.node.shard_processes.connection import Connection
 from dwd.runtime.allocator import TrimWorker
@@ -93,9 +93,9 @@ async def _serve(server: MachineServer, config: ShardProcessConfig, heartbeats: 
         Thread(target=_serve_connection, args=(server, connection), name="dwd-shard", daemon=True).start()
     gc.freeze()
     gc.set_threshold(*GC_THRESHOLDS)
-    async with Tasks("shard process", log_defect) as tasks:
+    async with Tasks("shard process", log_if_bug) as tasks:
         WorkerRunner(tasks, clock, SystemRng()).add(TrimWorker())
-        await answer_calls(heartbeats, {**make_method_handlers(reporter), Verb.DRAIN: _drain}, clock, tasks)
+        await serve_ipc_calls(heartbeats, {**make_method_handlers(reporter), Verb.DRAIN: _drain}, clock, tasks)
 
 
 async def _drain(_: IpcCall) -> bytes:
@@ -109,6 +109,6 @@ def _serve_connection(server: MachineServer, connection: Connection) -> None:
             while True:
                 connection.send(server.handle(connection.receive()))
     except Exception as error:  # noqa: BLE001 - the daemon repeats the work, and stops only the group that fails
-        log_defect("applying", error)
+        log_if_bug("applying", error)
     finally:
         os._exit(os.EX_SOFTWARE)

@@ -60,7 +60,7 @@ async def activate(
     paths = paths_of(settings)
     link = ActiveLink(paths.slot, release_dir)
     with suppress(Conflict), link.lock_for_writing():
-        activation, target = link.read(), str(release_dir.slot(release).release)
+        activation, target = link.read(), str(release_dir.require_slot(release).release)
         # A machine that is not a node yet has no data that a release could refuse.
         if not force and identities.exists(paths.identity) and (activation is None or activation.release != target):
             await _require_runnable(make_examiner(config, release_dir, paths, clock).examine, release, report)
@@ -100,7 +100,7 @@ def _require_adjacent_series(series: Series, paths: Paths) -> None:
     Other nodes may still be running the finalized series. Raises SafetyRefused.
     """
     files = OsFiles()
-    finalized = read_marker(files, paths.owner).series if files.exists(paths.owner) else series.name
+    finalized = read_marker(files, paths.data_marker).series if files.exists(paths.data_marker) else series.name
     if finalized not in {series.name, series.follows}:
         raise SafetyRefused(
             "release.skipped",

@@ -18,7 +18,7 @@ from dwd.runtime.config.paths import Paths
 
 def make_examiner(config: Path | None, release_dir: ReleaseDirectory, paths: Paths, clock: Clock) -> Examiner:
     return Examiner(
-        release_dir, config, marker=paths.owner, own_faults=partial(find_port_conflicts, config), clock=clock
+        release_dir, config, marker=paths.data_marker, own_faults=partial(find_port_conflicts, config), clock=clock
     )
 
 

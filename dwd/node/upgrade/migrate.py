@@ -39,12 +39,12 @@ def migrate_node(config: Path | None, env: Mapping[str, str], *, dry_run: bool) 
     """
     settings, former = load_with_former_names(config, env)
     files, paths = OsFiles(), paths_of(settings)
-    if not files.exists(paths.owner):
+    if not files.exists(paths.data_marker):
         message = f"{paths.data} contains no data, so the cluster's active version is unknown"
         raise NotFound(
             "migration.no_data", message, hint="run `dwd check-config` to see what to change in the settings"
         )
-    marker = read_marker(files, paths.owner)
+    marker = read_marker(files, paths.data_marker)
     require_not_later(marker.version, f"the data in {paths.data}", series=marker.series)
     migrator = make_migrator(settings, files, SystemClock(), by=get_invoking_user(env))
     migrator.history.require_known(migrator.catalogue)
@@ -77,7 +77,7 @@ def _migrate_stores(settings: Settings, migrator: Migrator, marker: DataMarker) 
         migrator.files, paths, cluster=ClusterId(marker.cluster), node=NodeId(parse_hex_id(marker.node))
     )
     try:
-        version = read_marker(migrator.files, paths.owner).version
+        version = read_marker(migrator.files, paths.data_marker).version
         return [run for direction in Direction for run in migrator.migrate(stores, version, direction)]
     finally:
         claim.release()

@@ -52,7 +52,7 @@ async def run_offline_migrations(node_context: NodeContext) -> AsyncIterator[Non
     def migrate(direction: Direction) -> None:
         try:
             runs = migrator.migrate(
-                list_migratable_stores(settings), read_marker(files, node_context.paths.owner).version, direction
+                list_migratable_stores(settings), read_marker(files, node_context.paths.data_marker).version, direction
             )
         except DwError as error:
             _log.error("offline migrations failed", direction=direction, code=error.code, error=error.message)

@@ -10,7 +10,7 @@ from dwd.features.upgrade.slots.link import ActiveLink
 from dwd.features.upgrade.slots.release_directory import ReleaseDirectory, Slot
 from dwd.node.config.settings import Settings
 from dwd.node.data_dir.paths import paths_of
-from dwd.runtime.processes import lock_holder
+from dwd.runtime.processes import find_lock_holder
 
 
 @frozen
@@ -60,12 +60,12 @@ class Listing:
 def read_slot_listing(settings: Settings, release_dir: ReleaseDirectory) -> Listing:
     paths = paths_of(settings)
     return Listing(
-        release_dir=release_dir, activation=ActiveLink(paths.slot, release_dir).read(), pid=lock_holder(paths.lock)
+        release_dir=release_dir, activation=ActiveLink(paths.slot, release_dir).read(), pid=find_lock_holder(paths.lock)
     )
 
 
 def _describe_origin(slot: Slot) -> str:
-    if (origin := slot.origin()) is None:
+    if (origin := slot.read_origin()) is None:
         return (
             f"adopted from {slot.path.readlink()}" if slot.path.is_symlink() else "installed by a package or manually"
         )

@@ -131,7 +131,9 @@ def _activate_first_release(
             f"no slot is active; installed in {release_dir.root}: {', '.join(map(str, installed)) or 'none'}",
             hint="choose one: dwd slot activate RELEASE" if installed else "install one: dwd slot install ARTEFACT",
         )
-    activation = record_activation(None, str(release_dir.slot(initial or installed[0]).release), clock.unix_ms())
+    activation = record_activation(
+        None, str(release_dir.require_slot(initial or installed[0]).release), clock.unix_ms()
+    )
     link.write(activation)
     return activation
 

@@ -83,7 +83,7 @@ class Trial:
             if files.exists(paths.data) and check_owner(files, paths, cluster=owner.cluster_id, node=owner.node_id):
                 self._migrator.history.require_known(self._migrator.catalogue)
                 Epochs(files, paths.recovery, self._clock).require_unfenced()
-                version = data_marker.read_marker(files, paths.owner).version
+                version = data_marker.read_marker(files, paths.data_marker).version
             else:
                 self._result.notes.append(f"{paths.data} contains no data yet")
         if version is not None:
@@ -135,7 +135,7 @@ class Trial:
                 database.translate_db_errors("looking"),
                 closing(database.connect_reader(live, vfs="", guest=True)) as reader,
             ):
-                database.check_identity(reader, cluster=cluster, group=group, versions=KNOWN, pages=False)
+                database.validate_database(reader, cluster=cluster, group=group, versions=KNOWN, pages=False)
             raise
         except StorageFailed:
             if generations.live() == live:

@@ -136,12 +136,12 @@ class Action(Enum):
         return _PREFIX + self.value.partition(":")[2]
 
     @property
-    def on_objects(self) -> bool:
+    def targets_object(self) -> bool:
         """Whether the action's resource is an object, not a bucket."""
         return self.value.startswith("object:")
 
     @property
-    def on_cluster(self) -> bool:
+    def targets_cluster(self) -> bool:
         """Whether the action targets no existing bucket, so that no bucket policy applies."""
         return self.value.startswith("cluster:")
 
@@ -165,13 +165,13 @@ def match_actions(text: str, *, on_cluster: bool = False) -> frozenset[Action]:
     """
     lower = text.lower()
     exact = _BY_LABEL.get(lower)
-    if exact is not None and (on_cluster or not exact.on_cluster):
+    if exact is not None and (on_cluster or not exact.targets_cluster):
         return frozenset({exact})
     pattern = Pattern(split_pattern(lower))
     matching = frozenset(
         action
         for label, action in _BY_LABEL.items()
-        if (on_cluster or not action.on_cluster) and pattern.matches(label)
+        if (on_cluster or not action.targets_cluster) and pattern.matches(label)
     )
     if not matching:
         raise policy_error(PolicyRule.ACTION, "Policy has invalid action", action=text[:128])

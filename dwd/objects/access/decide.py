@@ -129,7 +129,7 @@ _BUCKET_OWNER_ACTIONS = _ON_UPLOADS | {
 """The object actions that the bucket's owner controls, regardless of who owns the object."""
 
 
-def decide(request: Request, rules: BucketRules) -> Decision:
+def decide_access(request: Request, rules: BucketRules) -> Decision:
     """Allows or denies a request on an existing bucket. Raises InvalidArgument access.value_too_long."""
     principal = request.principal
     owns = principal.admin or (bool(principal.user) and principal.user == rules.owner)
@@ -141,17 +141,17 @@ def decide(request: Request, rules: BucketRules) -> Decision:
     if not decision.allowed and decision.reason is not Reason.POLICY_DENIES:
         decision = _find_identity_permission(request) or decision
     if decision.allowed and (with_email := request.with_unverified_email()):
-        decision = decide(with_email, rules)
+        decision = decide_access(with_email, rules)
     has_policies = rules.policy is not None or request.rights is not None
     if not has_policies or not decision.allowed or request.key is None or CONFLICT_MARK not in request.key:
         return decision
     original = original_key(request.key)
-    return decision if original is None else decide(replace(request, key=original), rules)
+    return decision if original is None else decide_access(replace(request, key=original), rules)
 
 
-def decide_on_cluster(request: Request) -> Decision:
+def decide_cluster_access(request: Request) -> Decision:
     """Allows or denies an action that targets no existing bucket, such as CreateBucket."""
-    if (with_email := request.with_unverified_email()) and not (decision := decide_on_cluster(with_email)).allowed:
+    if (with_email := request.with_unverified_email()) and not (decision := decide_cluster_access(with_email)).allowed:
         return decision
     rights = request.rights
     if rights is not None and (refusal := _find_identity_denial(request, rights)):

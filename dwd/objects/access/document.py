@@ -15,8 +15,8 @@ from collections.abc import Iterator
 from functools import cache
 
 from dwd.base.errors import InvalidArgument
-from dwd.base.validation.fields import declare
-from dwd.base.work import Work, finish
+from dwd.base.validation.fields import register_field
+from dwd.base.work import Work, run_to_completion
 from dwd.objects.access.actions import Action, is_other_service_action, match_actions
 from dwd.objects.access.caller_names import add_role_ids
 from dwd.objects.access.conditions import Condition, read_condition
@@ -62,10 +62,12 @@ class PolicyField:
 
     def check(self, text: str) -> None:
         bucket_match = re.search(rf"{_ARN}([a-z0-9.-]+)", text)
-        finish(read_policy(text.encode(errors="surrogatepass"), bucket_match[1] if bucket_match else "bucket"))
+        run_to_completion(
+            read_policy(text.encode(errors="surrogatepass"), bucket_match[1] if bucket_match else "bucket")
+        )
 
 
-declare(PolicyField())
+register_field(PolicyField())
 
 
 def read_policy(data: bytes, bucket: str | None) -> Work[Policy]:
@@ -83,7 +85,7 @@ def read_policy(data: bytes, bucket: str | None) -> Work[Policy]:
 
 
 def _read_policy(data: bytes, bucket: str | None) -> Work[Policy]:
-    require_size(len(data))
+    check_policy_size(len(data))
     fields = _parse(data)
     _refuse_unknown_fields(fields, _FIELDS)
     version = fields.get("Version", "2008-10-17")
@@ -109,7 +111,7 @@ def _read_policy(data: bytes, bucket: str | None) -> Work[Policy]:
     return Policy(tuple(statements))
 
 
-def require_size(length: int) -> None:
+def check_policy_size(length: int) -> None:
     """Checks a policy document's length in bytes. Raises InvalidArgument access.malformed_policy if it is too long."""
     if length > POLICY_BYTES_MAX:
         raise policy_error(
@@ -268,7 +270,7 @@ def _refuse_ineffective(
     buckets = not resources or any("/" not in text for text in resources)
     objects = not resources or any("/" in text or "*" in text for text in resources)
     for name, actions in named.items():
-        if not any(objects if action.on_objects else buckets for action in actions):
+        if not any(objects if action.targets_object else buckets for action in actions):
             raise policy_error(
                 PolicyRule.RESOURCE,
                 "Action does not apply to any resource(s) in statement",

@@ -104,7 +104,7 @@ _TAGGED_OBJECTS = {
     Action.PUT_OBJECT_VERSION_TAGGING,
     Action.UPDATE_OBJECT_ENCRYPTION,
 }
-_VERSIONS = {action for action in Action if action.on_objects and "Version" in action.value}
+_VERSIONS = {action for action in Action if action.targets_object and "Version" in action.value}
 _LOCKED = {Action.PUT_OBJECT, Action.PUT_OBJECT_RETENTION}
 
 _OF_ACTIONS = {

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from dataclasses import replace
 
-from dwd.objects.access.decide import BucketRules, Request, decide
+from dwd.objects.access.decide import BucketRules, Request, decide_access
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.policy import Policy, Statement
 
@@ -29,8 +29,8 @@ def allows_all(request: Request, rules: BucketRules, *, exact: bool) -> bool:
         request = replace(request, rights=replace(rights, attached=certain[1], limits=tuple(certain[2:])))
     owns = request.principal.admin or (bool(rules.owner) and request.principal.user == rules.owner)
     if rules.ownership is not Ownership.ENFORCED and not owns:  # the owner can turn ACLs off at any time
-        return decide(request, replace(rules, policy=None, acl=())).allowed
-    return decide(request, replace(rules, policy=certain[0])).allowed
+        return decide_access(request, replace(rules, policy=None, acl=())).allowed
+    return decide_access(request, replace(rules, policy=certain[0])).allowed
 
 
 def _reduce_policy(policy: Policy, request: Request, *, exact: bool) -> Policy | None:

@@ -46,7 +46,7 @@ def require_token_access(
             f"a token with the role {role.name.lower()} is not allowed to {need.value} objects",
             hint=f"use a token with the role {' or '.join(roles_for(need))}",
         )
-    if scopes and not any(covers(scope, need, bucket, start) for scope in scopes):
+    if scopes and not any(scope_allows(scope, need, bucket, start) for scope in scopes):
         raise PermissionDenied(
             "rest.scope",
             f"the token is not allowed to {need.value} this bucket or prefix",
@@ -54,7 +54,7 @@ def require_token_access(
         )
 
 
-def covers(scope: TokenScope, need: Need, bucket: str, start: str) -> bool:
+def scope_allows(scope: TokenScope, need: Need, bucket: str, start: str) -> bool:
     return scope.bucket == bucket and start.startswith(scope.prefix) and _SCOPE_DENIES.get(scope.access) is not need
 
 

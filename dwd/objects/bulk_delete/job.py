@@ -11,7 +11,7 @@ from functools import partial
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, SafetyRefused
-from dwd.base.units import counted, first_few, format_bytes
+from dwd.base.units import counted, format_bytes, join_first_few
 from dwd.base.versions import Versioning
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.queries import GetJob
@@ -90,7 +90,7 @@ class EmptyingKind:
         row = (await self._meta.read(GetJob(job=job.id), deadline=listing.soon())).job
         bucket = await listing.bucket()
         pending = await self._senders(bucket.name, 0)  # asked first, so that a write cannot escape both counts
-        late = f"; writes from {first_few(pending)} may still arrive, so check again later" if pending else ""
+        late = f"; writes from {join_first_few(pending)} may still arrive, so check again later" if pending else ""
         remaining = await listing.estimate_size(bucket)
         verb = "deleted" if listing.delete_marker_mode(bucket) is Versioning.OFF else "put delete markers on"
         were = "was" if remaining.count == 1 else "were"
@@ -110,7 +110,7 @@ class EmptyingKind:
     async def _wait_for_regions(self, job: RunningJob, bucket: str, until: int) -> None:
         limit = self._clock.monotonic() + REGIONS_SECONDS
         while (pending := await self._senders(bucket, until)) and self._clock.monotonic() < limit:
-            await job.report(blocker=f"earlier writes from {first_few(pending)}, which may still arrive")
+            await job.report(blocker=f"earlier writes from {join_first_few(pending)}, which may still arrive")
             await job.wait(LOOK_SECONDS)
 
     def _make_listing(self, arguments: Mapping[str, str]) -> Listing:

@@ -109,7 +109,7 @@ class Listing:
             page = await self.page(bucket, page.key, page.version)
             count += len(page.rows)
             size += sum(row.size for row in page.rows)
-            locked += sum(row.lock.protects(now_ms) for row in page.rows)
+            locked += sum(row.lock.forbids_deletion(now_ms) for row in page.rows)
             if not page.more:
                 break
         return SizeEstimate(count=count, size=size, locked=locked, whole=not page.more)

@@ -106,7 +106,7 @@ class Walk:
                     return progress
                 progress = progress if more else progress.next_pass()
             await self._job.report(done=progress.deleted, cursor=to_json(progress))
-            await self._job.wait(self._pacer.pause_after(self._clock.monotonic() - began))
+            await self._job.wait(self._pacer.compute_pause(self._clock.monotonic() - began))
 
     async def _begin(self) -> Progress:
         until = await read_latest_shard_time(self._job, self._listing)
@@ -118,11 +118,11 @@ class Walk:
         page = await self._listing.page(bucket, at.key, at.version)
         at = replace(at, key=page.key, version=page.version, counted=at.counted + len(page.rows))
         await self._job.report(total=at.counted)
-        return at if page.more else at.begin(Phase.UPLOADS)
+        return at if page.more else at.start_phase(Phase.UPLOADS)
 
     async def _abort_uploads(self, progress: Progress) -> Progress:
         if not self._spec.all_versions:
-            return progress.begin(Phase.VERSIONS)
+            return progress.start_phase(Phase.VERSIONS)
 
         async def abort(row: UploadRow) -> None:
             command = AbortUpload(bucket=row.bucket, key=row.key, upload=row.upload)
@@ -133,7 +133,7 @@ class Walk:
         due = (row for row in page.uploads if row.initiated <= progress.until and self._chosen(row))
         await for_each_concurrent(due, abort, at_once=ABORTS_AT_ONCE)
         if not page.truncated:
-            return progress.begin(Phase.VERSIONS)
+            return progress.start_phase(Phase.VERSIONS)
         return replace(progress, key=page.uploads[-1].key, upload=page.uploads[-1].upload)
 
     async def _delete_page(self, bucket: BucketRow, progress: Progress) -> tuple[Progress, bool]:
@@ -147,7 +147,7 @@ class Walk:
         deleted_count = await self._delete(bucket, progress, due)
         now_ms = self._clock.unix_ms()
         progress = replace(
-            progress.with_locks([row for row in reversed(due) if row.lock.protects(now_ms)]),
+            progress.with_locks([row for row in reversed(due) if row.lock.forbids_deletion(now_ms)]),
             key=page.key,
             version=page.version,
             deleted=progress.deleted + deleted_count,
@@ -163,7 +163,7 @@ class Walk:
         if (
             marking is Versioning.OFF and retention_classes(self._meta.view, bucket).has_retention_or_hold
         ):  # shards know nothing of classes
-            due = [row for row in due if not row.lock.protects(self._clock.unix_ms())]
+            due = [row for row in due if not row.lock.forbids_deletion(self._clock.unix_ms())]
         for group, rows in groupby(due, lambda row: self._meta.view.group_of(row.bucket, row.key)):
             for batch in split_into_batches(rows, lambda row: row.size):
                 versions = tuple(

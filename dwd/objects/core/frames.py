@@ -74,12 +74,12 @@ class Frames:
     starts: tuple[int, ...]
     plain_length: int
 
-    def span(self, start: int, end: int) -> tuple[int, int]:
+    def compressed_range(self, start: int, end: int) -> tuple[int, int]:
         """Returns the compressed range that contains the non-empty uncompressed range [start, end)."""
         return self.starts[start // FRAME_BYTES], self.starts[frame_count(end)]
 
     def unpack(self, data: Buffer, start: int, end: int) -> Buffer:
-        """Decompresses the range [start, end) from `data`, the bytes that `span` selected. Raises Corrupt."""
+        """Decompresses [start, end) from `data`, the bytes that `compressed_range` selected. Raises Corrupt."""
         view, first, last = memoryview(data), start // FRAME_BYTES, frame_count(end)
         base = self.starts[first]
         decompressor = zstandard.ZstdDecompressor()

@@ -81,7 +81,7 @@ def decode_if_extended(encoded: bytes) -> ObjectHeaders:
     return decode_headers(encoded) if encoded[:1] == FORMAT_WITH_MORE else DEFAULT
 
 
-def origin_of(encoded: bytes, stamp: int) -> Origin | None:
+def decode_import_origin(encoded: bytes, stamp: int) -> Origin | None:
     """Returns the original version ID, timestamp and ETag of an imported version, or None if it was not imported.
 
     A copy of an imported version may inherit these fields. They are therefore valid only if their timestamp equals

@@ -44,7 +44,7 @@ class Calendar:
         due = since_ms + days * self.day_ms
         return -(-due // DAY_MS) * DAY_MS if self.day_ms == DAY_MS else due
 
-    def when_ms(self, when: When, since_ms: int) -> int:
+    def resolve_due_ms(self, when: When, since_ms: int) -> int:
         return when.unix_ms if when.unix_ms is not None else self.due_ms(since_ms, when.days or 0)
 
 
@@ -128,7 +128,7 @@ def all_actions(
                 moves, since, newer = rule.noncurrent_moves, version.noncurrent_ms, version.newer
             for move in moves:
                 if newer >= move.kept and move.storage_class not in small and _is_to_cheaper_class(version, move):
-                    at_ms = calendar.when_ms(move.when, since)
+                    at_ms = calendar.resolve_due_ms(move.when, since)
                     yield Due(kind=Kind.MOVE, at_ms=at_ms, rule=rule.id, storage_class=move.storage_class)
 
 
@@ -151,7 +151,7 @@ def upload_abort_due(rules: Rules, key: str, begun_ms: int, calendar: Calendar =
 def _plan_expiry(rule: Rule, version: VersionFacts, calendar: Calendar, *, keeps_versions: bool) -> Iterator[Due]:
     if rule.expires is not None:
         kind = Kind.HIDE if keeps_versions else Kind.DELETE
-        yield Due(kind=kind, at_ms=calendar.when_ms(rule.expires, version.written_ms), rule=rule.id)
+        yield Due(kind=kind, at_ms=calendar.resolve_due_ms(rule.expires, version.written_ms), rule=rule.id)
 
 
 def _plan_noncurrent_expiry(rule: Rule, version: VersionFacts, since_ms: int, calendar: Calendar) -> Iterator[Due]:
@@ -168,7 +168,7 @@ def _plan_marker_expiry(rule: Rule, marker: VersionFacts, calendar: Calendar) ->
     elif marker.alone and rule.sweeps_markers:
         yield Due(kind=Kind.DELETE, at_ms=marker.written_ms, rule=rule.id)
     elif marker.alone and rule.expires is not None:
-        yield Due(kind=Kind.DELETE, at_ms=calendar.when_ms(rule.expires, marker.written_ms), rule=rule.id)
+        yield Due(kind=Kind.DELETE, at_ms=calendar.resolve_due_ms(rule.expires, marker.written_ms), rule=rule.id)
 
 
 def _list_classes_excluded_by_size(small: SmallObjects, rule: Rule, version: VersionFacts) -> tuple[str, ...]:

@@ -9,7 +9,7 @@ import re
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.limits import KEY_BYTES_MAX
-from dwd.base.validation.fields import Refusal, TextField, declare
+from dwd.base.validation.fields import Refusal, TextField, register_field
 from dwd.base.validation.paths import STAYS_BELOW
 from dwd.base.validation.rules import NO_NUL, UTF8, Rule, byte_length_rule, length_rule, pattern_rule
 from dwd.base.versions import CURRENT, DISPLACED, LATEST, NULL_VERSION
@@ -32,7 +32,7 @@ _BUCKET_RULES = (
 _BUCKET_REFUSAL = Refusal(
     code="objects.invalid_bucket_name", message="The specified bucket is not valid.", repeats_as="bucket"
 )
-BUCKET_NAME = declare(
+BUCKET_NAME = register_field(
     TextField(
         name="bucket.name",
         about="The name of a bucket, in S3 and all other APIs.",
@@ -40,7 +40,7 @@ BUCKET_NAME = declare(
         refusal=_BUCKET_REFUSAL,
     )
 )
-NEW_BUCKET_NAME = declare(
+NEW_BUCKET_NAME = register_field(
     TextField(
         name="bucket.new-name",
         about="The name of a new bucket. It must be usable in a host name.",
@@ -58,7 +58,7 @@ _REFUSALS = {
     "length": Refusal(code="objects.key_too_long", message="Your key is too long."),
     "traversal": Refusal(code="objects.key_climbs", message="Couldn't parse the specified URI."),
 }
-KEY = declare(
+KEY = register_field(
     TextField(
         name="object.key",
         about="The key used to look up an object.",
@@ -67,7 +67,7 @@ KEY = declare(
         refusals=_REFUSALS,
     )
 )
-NEW_KEY = declare(
+NEW_KEY = register_field(
     TextField(
         name="object.new-key",
         about="The key under which an object is stored.",

@@ -50,7 +50,7 @@ def decode_rule(document: bytes) -> LockRule | None:
     return LockRule(mode=_MODES[words[1]], count=count, unit=words[3])
 
 
-def lock_of(rule: LockRule | None, wanted: Lock | None, now_ms: int) -> Lock:
+def choose_version_lock(rule: LockRule | None, wanted: Lock | None, now_ms: int) -> Lock:
     """Returns the lock for a new version. If only a legal hold is requested, the default retention still applies."""
     if wanted is not None and wanted.mode is not LockMode.NONE:
         return wanted

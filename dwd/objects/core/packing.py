@@ -60,7 +60,7 @@ _UNCOMPRESSED_TYPES = ("image/svg", "image/bmp", "image/x-ms-bmp", "audio/wav", 
 """The content types that are not compressed, although they start with a prefix in _PACKED_TYPES."""
 
 
-def is_packed_type(content_type: str, content_encoding: str) -> bool:
+def is_already_compressed(content_type: str, content_encoding: str) -> bool:
     """Returns whether the content type or encoding shows that the data is already compressed."""
     if content_encoding and content_encoding.lower() != "identity":
         return True
@@ -159,7 +159,7 @@ class PackedBlock:
             self._decrypt(data, start, end), plain_length=self._plain_length, stream_length=self._stream_length
         )
 
-    def span(self, start: int, end: int, table: frames.Frames | None) -> tuple[int, int]:
+    def stored_range(self, start: int, end: int, table: frames.Frames | None) -> tuple[int, int]:
         """Returns the stored byte range needed to decode the block's original bytes [start, end).
 
         For a compressed block, that is the whole block unless its seek `table` is given.
@@ -167,11 +167,11 @@ class PackedBlock:
         if self._is_compressed:
             if table is None:
                 return 0, self._length
-            start, end = table.span(start, end)
+            start, end = table.compressed_range(start, end)
         return self._to_stored_range(start, end)
 
     def unpack(self, data: Buffer, start: int, end: int, table: frames.Frames | None) -> Buffer:
-        """Decodes [start, end) from the bytes that `span` selected. Raises Corrupt. Run it on a thread."""
+        """Decodes [start, end) from the bytes that `encrypted_range` selected. Raises Corrupt. Run it on a thread."""
         if not self._is_compressed:
             return self._decrypt(data, start, end)
         if table is None:
@@ -180,15 +180,15 @@ class PackedBlock:
             table = frames.read_table(
                 memoryview(stream)[tail:], plain_length=self._plain_length, stream_length=self._stream_length
             )
-            first, last = table.span(start, end)
+            first, last = table.compressed_range(start, end)
             return table.unpack(memoryview(stream)[first:last], start, end)
-        return table.unpack(self._decrypt(data, *table.span(start, end)), start, end)
+        return table.unpack(self._decrypt(data, *table.compressed_range(start, end)), start, end)
 
     def _table_range(self) -> tuple[int, int]:
         return self._stream_length - frames.table_length(self._plain_length), self._stream_length
 
     def _to_stored_range(self, start: int, end: int) -> tuple[int, int]:
-        return (start, end) if self._seal is None else self._seal.span(start, end)
+        return (start, end) if self._seal is None else self._seal.encrypted_range(start, end)
 
     def _decrypt(self, data: Buffer, start: int, end: int) -> Buffer:
         if self._seal is not None:

@@ -75,13 +75,13 @@ class RecordSeal:
             )
         return sealed
 
-    def span(self, start: int, end: int) -> tuple[int, int]:
+    def encrypted_range(self, start: int, end: int) -> tuple[int, int]:
         """Returns the encrypted range whose records contain the non-empty range [start, end)."""
         first, last = start // RECORD_BYTES * SEALED_BYTES, record_count(end) * SEALED_BYTES
         return first, min(last, sealed_length(self.length))
 
     def open(self, sealed: Buffer, start: int, end: int) -> memoryview:
-        """Decrypts the records that `span` selected, and returns the bytes [start, end). Raises Corrupt."""
+        """Decrypts the records that `encrypted_range` selected, and returns the bytes [start, end). Raises Corrupt."""
         first = start // RECORD_BYTES
         base = first * RECORD_BYTES
         plain_end = min(record_count(end) * RECORD_BYTES, self.length)

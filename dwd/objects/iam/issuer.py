@@ -40,7 +40,14 @@ from dwd.objects.iam import session_groups
 from dwd.objects.iam.claims import list_session_claims, read_claim
 from dwd.objects.iam.oidc import Claims, Provider, TokenVerifier
 from dwd.objects.iam.placeholder_role import is_placeholder_role
-from dwd.objects.iam.sessions import SESSION_PREFIX, Issued, Session, SessionRequest, digest_of, seal
+from dwd.objects.iam.sessions import (
+    SESSION_PREFIX,
+    Issued,
+    Session,
+    SessionRequest,
+    compute_key_digest,
+    encrypt_session,
+)
 from dwd.runtime.turns import run_in_steps
 
 SECONDS_MIN, SECONDS_DEFAULT, SECONDS_LIMIT = 900, 3_600, 12 * 3_600
@@ -65,21 +72,21 @@ class SessionIssuer:
         if request.role_arn and is_placeholder_role(self._meta.view, origin.caller.user, request.role_arn):
             request = replace(request, role_arn="")
         name, role = await self._load_role(request) if request.role_arn else ("", {})
-        if name and Entity.ROLE.reference(name) not in self._meta.view.iam(Entity.USER, origin.caller.user):
+        if name and Entity.ROLE.reference(name) not in self._meta.view.iam_attributes(Entity.USER, origin.caller.user):
             raise _build_role_denial(request)
         session = await self._build_session(request, name, role)
         expires_unix_ms = min(session.expires_unix_ms, origin.expires_unix_ms or session.expires_unix_ms)
         key = origin.caller.access_key
-        digest = digest_of(origin.secret, self._meta.view.iam(Entity.KEY, key))
+        digest = compute_key_digest(origin.secret, self._meta.view.iam_attributes(Entity.KEY, key))
         return await self._issue(replace(session, key=key, key_digest=digest, expires_unix_ms=expires_unix_ms))
 
     async def issue_for_web_identity(self, token: str, request: SessionRequest) -> Issued:
         """Issues a session for an OIDC token. Also raises what `TokenVerifier.verify` raises."""
         name, role = await self._load_role(request)
         (provider,) = Entity.PROVIDER.list_referenced(role)[-1:] or [""]
-        if not (attributes := self._meta.view.iam(Entity.PROVIDER, provider)):
+        if not (attributes := self._meta.view.iam_attributes(Entity.PROVIDER, provider)):
             raise _build_role_denial(request)
-        claims = await self._verifier.verify(Provider.of(attributes), token.strip())
+        claims = await self._verifier.verify(Provider.from_attributes(attributes), token.strip())
         subject = claims["sub"]
         is_usable = 0 < len(subject) <= SUBJECT_CHARACTERS_MAX and subject.isprintable()
         if not is_usable or not matches_claims(claims, json.loads(role[CLAIMS])):
@@ -99,7 +106,7 @@ class SessionIssuer:
         freshness = self._meta.freshness
         if not freshness.is_fresh():
             await freshness.ensure()
-        role = self._meta.view.iam(Entity.ROLE, name[:255])
+        role = self._meta.view.iam_attributes(Entity.ROLE, name[:255])
         if not role or DISABLED in role:
             raise _build_role_denial(request)
         return name, role
@@ -130,7 +137,9 @@ class SessionIssuer:
             raise version_needed_error("STS", VERSION)
         access_key = SESSION_PREFIX + base64.b32encode(secrets.token_bytes(10)).decode()
         return Issued(
-            access_key=access_key, token=seal(session, access_key, await self._load_sealing_key()), session=session
+            access_key=access_key,
+            token=encrypt_session(session, access_key, await self._load_sealing_key()),
+            session=session,
         )
 
     async def _load_sealing_key(self) -> AccessKey:

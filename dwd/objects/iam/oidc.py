@@ -58,7 +58,7 @@ class Provider:
     keys: str = ""
 
     @classmethod
-    def of(cls, attributes: Attributes) -> Provider:
+    def from_attributes(cls, attributes: Attributes) -> Provider:
         return cls(
             issuer=attributes[ISSUER],
             audiences=tuple(json.loads(attributes[AUDIENCES])),
@@ -146,13 +146,13 @@ async def fetch_signing_keys(provider: Provider) -> tuple[PublicKey, ...]:
             if keys := _select_signing_keys(json.loads(provider.keys)):
                 return keys
         raise InvalidArgument("oidc.bad_keys", "the key set has no public key for signatures", hint="pass a JWKS file")
-    discovered = await discover(provider)
+    discovered = await fetch_provider_configuration(provider)
     if not (keys := _select_signing_keys(await _fetch(provider, str(discovered.get("jwks_uri"))))):
         raise _build_provider_error(provider, "it has published no key for signatures")
     return keys
 
 
-async def discover(provider: Provider) -> Mapping[str, Any]:
+async def fetch_provider_configuration(provider: Provider) -> Mapping[str, Any]:
     """Returns the provider's configuration. Raises as `call_provider` does."""
     discovered = await _fetch(provider, f"{provider.issuer.rstrip('/')}/.well-known/openid-configuration")
     if discovered.get("issuer") != provider.issuer:

@@ -13,10 +13,10 @@ def is_placeholder_role(view: ControlView, user: str, role_arn: str) -> bool:
 
     The ARN is never ignored for a user who has a role, because a typo must not give the session wider rights.
     """
-    attributes = view.iam(Entity.USER, user)
+    attributes = view.iam_attributes(Entity.USER, user)
     if Entity.ROLE.list_referenced(attributes) or not (
-        MINIO_USER in attributes or MINIO_COMPATIBLE.of(view.topology())
+        MINIO_USER in attributes or MINIO_COMPATIBLE.effective_value(view.topology())
     ):
         return False
     name = parse_role_name(role_arn)
-    return not (name and view.iam(Entity.ROLE, name[:255]))
+    return not (name and view.iam_attributes(Entity.ROLE, name[:255]))

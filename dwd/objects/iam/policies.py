@@ -37,9 +37,9 @@ Labelled = tuple[str, str]
 """A policy's display name and its document."""
 
 
-def document_of(view: ControlView, policy: str) -> str:
+def read_policy_document(view: ControlView, policy: str) -> str:
     """Returns the policy's document, or an empty string if there is no such policy."""
-    return BUILT_IN.get(policy) or view.iam(Entity.POLICY, policy).get(DOCUMENT, "")
+    return BUILT_IN.get(policy) or view.iam_attributes(Entity.POLICY, policy).get(DOCUMENT, "")
 
 
 class PolicyReader:
@@ -63,7 +63,7 @@ class PolicyReader:
         self, role: str, *, user: Attributes | None = None, key: str = "", session: str = ""
     ) -> Rights:
         """Returns the role's rights. The Deny statements of the user who assumed the role still apply."""
-        attached = self._list_attached(self._view.iam(Entity.ROLE, role))
+        attached = self._list_attached(self._view.iam_attributes(Entity.ROLE, role))
         user_policies = self._list_user_policies(user or {})
         rights = await self._build_rights(attached, _list_limits(key, session), creates_buckets=False)
         denials = [
@@ -78,7 +78,7 @@ class PolicyReader:
     def _list_user_policies(self, user: Attributes) -> list[Labelled]:
         attached = self._list_attached(user)
         for name in Entity.GROUP.list_referenced(user):
-            group = self._view.iam(Entity.GROUP, name)
+            group = self._view.iam_attributes(Entity.GROUP, name)
             attached += (
                 self._list_attached(group, f" of group {name}") if group else [_build_deny_all_policy(f"group {name}")]
             )
@@ -86,7 +86,8 @@ class PolicyReader:
 
     def _list_attached(self, holder: Attributes, suffix: str = "") -> list[Labelled]:
         policies = (
-            (f"policy {name}{suffix}", document_of(self._view, name)) for name in Entity.POLICY.list_referenced(holder)
+            (f"policy {name}{suffix}", read_policy_document(self._view, name))
+            for name in Entity.POLICY.list_referenced(holder)
         )
         return [(label, document) if document else _build_deny_all_policy(label) for label, document in policies]
 

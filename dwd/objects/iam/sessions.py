@@ -90,7 +90,7 @@ class Issued:
     session: Session
 
 
-def digest_of(secret: str, key: Attributes) -> str:
+def compute_key_digest(secret: str, key: Attributes) -> str:
     """Returns a digest of an access key's secret and generation.
 
     A recreated key gets a different digest, even if it has the same id and secret.
@@ -98,7 +98,7 @@ def digest_of(secret: str, key: Attributes) -> str:
     return hashlib.sha256((key.get(GENERATION, "") + secret).encode()).hexdigest()[:32]
 
 
-def seal(session: Session, access_key: str, sealing: AccessKey) -> str:
+def encrypt_session(session: Session, access_key: str, sealing: AccessKey) -> str:
     """Encrypts the session into a token. Raises InvalidArgument sts.too_large."""
     token_format = _REDUCED_FORMAT if GROUPS_KEPT_FOR in dict(session.claims) else _FORMAT
     head = token_format + sealing.id.encode() + os.urandom(_SALT_BYTES)
@@ -109,14 +109,14 @@ def seal(session: Session, access_key: str, sealing: AccessKey) -> str:
     return token
 
 
-def sealing_key_of(token: str) -> str:
+def read_sealing_key_id(token: str) -> str:
     """Returns the id of the token's encryption key, without verifying the token. Raises Unauthenticated
     s3.invalid_token.
     """
     return _decode_token(token)[len(_FORMAT) :][:ID_CHARS].decode("ascii", "replace")
 
 
-def unseal(token: str, access_key: str, secret: str) -> Session:
+def decrypt_session(token: str, access_key: str, secret: str) -> Session:
     """Decrypts a token with the sealing key's secret. Raises Unauthenticated s3.invalid_token."""
     raw = _decode_token(token)
     try:

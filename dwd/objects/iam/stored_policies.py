@@ -31,6 +31,6 @@ async def read_stored_policies(view: ControlView) -> AsyncIterator[tuple[str, st
 def _list_documents(view: ControlView) -> Iterator[tuple[str, str, bytes]]:
     for kind, entity in (("policy", Entity.POLICY), ("key", Entity.KEY)):
         for name in view.iam_names(entity, DOCUMENT):
-            yield kind, name, view.iam(entity, name).get(DOCUMENT, "").encode()
-    for name in view.buckets_with(POLICY):
+            yield kind, name, view.iam_attributes(entity, name).get(DOCUMENT, "").encode()
+    for name in view.buckets_with_document(POLICY):
         yield "bucket", name, view.documents(name).get(POLICY, b"")

@@ -66,7 +66,9 @@ class ActionExecutor:
 
     async def _expire(self, due: Sequence[DueVersion]) -> None:
         now = self.clock.unix_ms()  # a shard knows the lock of a version, but not its data class's retention
-        unlocked = (action for action in due if not (action.version.newer and action.version.object.lock.protects(now)))
+        unlocked = (
+            action for action in due if not (action.version.newer and action.version.object.lock.forbids_deletion(now))
+        )
         for batch in split_into_batches(unlocked, lambda action: action.version.object.size):
             command = ExpireVersions(
                 bucket=self.bucket.name,

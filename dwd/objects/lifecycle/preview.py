@@ -117,7 +117,7 @@ def _list_actions(page: Page, as_of_ms: int) -> Iterable[PlannedAction]:
             size=row.size,
             due=due,
             action=f"move to {due.storage_class}" if due.kind is Kind.MOVE else _ACTIONS[due.kind],
-            stays=due.kind is Kind.DELETE and bool(entry.version.newer) and row.lock.protects(as_of_ms),
+            stays=due.kind is Kind.DELETE and bool(entry.version.newer) and row.lock.forbids_deletion(as_of_ms),
         )
     for upload in page.uploads:
         yield PlannedAction(key=upload.upload.key, version="", size=0, due=upload.due, action="give up upload")

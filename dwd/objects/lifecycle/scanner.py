@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from dwd.base.frozen import frozen
-from dwd.base.ids import GroupId, Stamp, stamp_ms, stamp_of
+from dwd.base.ids import GroupId, Stamp, stamp_from_unix_ms, stamp_ms
 from dwd.base.versions import Versioning
 from dwd.base.work import Work
 from dwd.meta.client import MetaClient
@@ -71,7 +71,7 @@ class Scanner:
         query = AgedVersions(
             bucket=self.bucket.name,
             prefix=stretch.prefix,
-            before=stamp_of(stretch.before_ms + 1),
+            before=stamp_from_unix_ms(stretch.before_ms + 1),
             kept=stretch.part is Part.KEPT,
             after_key=cursor.key,
             after_stamp=Stamp(int(cursor.behind or 0)),

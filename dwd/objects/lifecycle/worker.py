@@ -87,7 +87,7 @@ class LifecycleWorker:
     @property
     def quiet_seconds(self) -> float:
         """How long the worker may sleep in an idle cluster: until a change, or 0 if any bucket has lifecycle rules."""
-        return 0.0 if self._meta.view.buckets_with(LIFECYCLE) else UNTIL_CHANGE
+        return 0.0 if self._meta.view.buckets_with_document(LIFECYCLE) else UNTIL_CHANGE
 
     async def work(self) -> Progress:
         """Processes one page from each of up to PAGES bucket scans.
@@ -97,9 +97,9 @@ class LifecycleWorker:
         federation = self._meta.view.federation()
         if federation is not None and not federation.own.takes_writes:
             return Progress.IDLE
-        if self._meta.view.buckets_with(LIFECYCLE):
+        if self._meta.view.buckets_with_document(LIFECYCLE):
             await self._meta.freshness.ensure()
-        names = self._meta.view.buckets_with(LIFECYCLE)
+        names = self._meta.view.buckets_with_document(LIFECYCLE)
         if names is not self._cached_rules[0]:
             self._cached_rules = (names, await run_in_steps(self._read_bucket_rules(names)))
         due = await run_in_steps(self._find_due_scans(self._cached_rules[1]))

@@ -88,7 +88,7 @@ class FeedSender:
         self.finished.discard(group)
         return await self._send_page(group, webhook, rules, {})
 
-    async def finish(self, group: GroupId, webhook: Webhook, rules: Mapping[str, Sequence[Rule]]) -> bool:
+    async def send_remaining_page(self, group: GroupId, webhook: Webhook, rules: Mapping[str, Sequence[Rule]]) -> bool:
         """Sends a page of changes that predate the shard's outbox, and returns whether there may be more.
 
         Removes the cursor after the last page.

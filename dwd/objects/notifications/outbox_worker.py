@@ -87,16 +87,18 @@ class OutboxWorker:
     async def work(self) -> Progress:
         """Trims full outboxes and reconciles their rules. Raises the first failure once no shard has more work."""
         busy, errors = False, list[DwError]()
-        bound = OUTBOX_BYTES_MAX.of(self._meta.view.topology())
+        bound = OUTBOX_BYTES_MAX.effective_value(self._meta.view.topology())
         try:
-            await self._room.report(bound if self._meta.view.buckets_with(KIND) else 0)
+            await self._room.report(bound if self._meta.view.buckets_with_document(KIND) else 0)
         except DwError as error:
             errors.append(error)
         outboxes = await self._outboxes.read_all_queues()
         self.backlog = sum(queue.events for queues in outboxes.values() for queue in queues)
         bounds = self._compute_limits({group: _sum_bytes(queues) for group, queues in outboxes.items()}, bound)
         self.fullness = max((_sum_bytes(queues) / bounds[group] for group, queues in outboxes.items()), default=0.0)
-        self.idle_seconds = LOOK_SECONDS if self.backlog or self._meta.view.buckets_with(KIND) else REST_SECONDS
+        self.idle_seconds = (
+            LOOK_SECONDS if self.backlog or self._meta.view.buckets_with_document(KIND) else REST_SECONDS
+        )
         self._compared = {group: last for group, last in self._compared.items() if group in outboxes}
         for group, queues in outboxes.items():
             try:
@@ -126,7 +128,7 @@ class OutboxWorker:
         """
         await self._meta.freshness.ensure()  # the bound may have been raised
         queues = await self._outboxes.read_shard_queues(group)
-        bound = OUTBOX_BYTES_MAX.of(self._meta.view.topology())
+        bound = OUTBOX_BYTES_MAX.effective_value(self._meta.view.topology())
         excess = _sum_bytes(queues) - min(bound, self._caps.get(group, bound))
         if excess <= 0:
             return False
@@ -140,7 +142,11 @@ class OutboxWorker:
         return True
 
     async def _reconcile_rules(self, group: GroupId) -> None:
-        buckets, position, now = self._meta.view.buckets_with(KIND), self._meta.position(group), self._clock.monotonic()
+        buckets, position, now = (
+            self._meta.view.buckets_with_document(KIND),
+            self._meta.position(group),
+            self._clock.monotonic(),
+        )
         last = self._compared.get(group)
         if last is not None and last.buckets is buckets and (last.position == position or now < last.until):
             return

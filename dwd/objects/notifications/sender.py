@@ -93,7 +93,7 @@ class Sender:
                 more |= await self.feed.send(group, webhook, rules)
                 continue
             if group not in self.feed.finished:
-                more |= await self.feed.finish(group, webhook, rules)
+                more |= await self.feed.send_remaining_page(group, webhook, rules)
             if bucket != _FEED and group in self.feed.finished:
                 more |= await self._send(group, bucket, webhook)
         return more

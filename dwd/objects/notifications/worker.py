@@ -77,7 +77,7 @@ class NotifyWorker:
 
     async def work(self) -> Progress:
         """Starts a delivery task for each idle webhook, and waits briefly for all to end. Raises the first failure."""
-        names = self._meta.view.buckets_with(KIND)
+        names = self._meta.view.buckets_with_document(KIND)
         if names is not self._rules[0]:
             self._rules = (names, await run_in_steps(self._read_bucket_rules(names)))
         outboxes, self._queues = await self._outboxes.read_all_queues(), {}

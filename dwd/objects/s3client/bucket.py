@@ -25,12 +25,12 @@ from dwd.objects.s3client.core.features import (
     is_precondition_met,
 )
 from dwd.objects.s3client.core.object_facts import (
+    build_metadata_headers,
     check_download,
     has_tags,
-    headers_of,
     is_decompressed,
+    parse_object_size,
     parse_remote_object,
-    size_of,
     uses_sse_c_or_kms,
 )
 from dwd.objects.s3client.core.paging import LoopGuard
@@ -185,7 +185,7 @@ class HttpBucket:
         self, key: str, body: Body, *, headers: ObjectHeaders = NO_HEADERS, precondition: Precondition = NO_CONDITION
     ) -> str:
         async with self._enforce_precondition(key, precondition) as conditions:
-            request_headers = {**headers_of(headers), **conditions}
+            request_headers = {**build_metadata_headers(headers), **conditions}
             return await self._send(Request(method="PUT", key=key, headers=request_headers, streams=True), body)
 
     async def delete(self, objects: Sequence[RemoteObject]) -> tuple[Undeleted, ...]:
@@ -196,7 +196,7 @@ class HttpBucket:
         return undeleted
 
     async def begin_upload(self, key: str, *, headers: ObjectHeaders = NO_HEADERS) -> str:
-        request = Request(method="POST", key=key, query=(("uploads", ""),), headers=headers_of(headers))
+        request = Request(method="POST", key=key, query=(("uploads", ""),), headers=build_metadata_headers(headers))
         answer = await self.executor.ask(request)
         document = answers.read_text(answer.document, "InitiateMultipartUploadResult", "UploadId")
         return await run_in_steps(document)
@@ -359,7 +359,7 @@ class HttpBucket:
         """
         response = await self.executor.open(request)
         headers = lowercase_headers(response.headers)
-        if not is_decompressed(headers) and size_of(headers) is not None:
+        if not is_decompressed(headers) and parse_object_size(headers) is not None:
             return response
         response.close()
         return await self.executor.open(replace(request, accepts_gzip=True))

@@ -67,11 +67,11 @@ class HostCredentials:
         return await self.keys() != refused
 
     def _load_host_keys(self) -> Keys:
-        keys = host_keys(self._profile)
+        keys = read_host_credentials(self._profile)
         return Keys(access_key=keys.access_key, secret_key=keys.secret_key, session_token=keys.session_token)
 
 
-def host_keys(profile: str) -> AwsKeys:
+def read_host_credentials(profile: str) -> AwsKeys:
     """Reads the keys from an AWS profile, or from the environment if `profile` is empty.
 
     Raises InvalidArgument, NotFound, Unauthenticated.

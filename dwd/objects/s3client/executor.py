@@ -22,7 +22,7 @@ from dwd.objects.s3client.core.address import ServerAddress
 from dwd.objects.s3client.core.answers import malformed_response_error
 from dwd.objects.s3client.core.refusals import DOCUMENT_BYTES_MAX, Refusal, find_embedded_error, parse_error_response
 from dwd.objects.s3client.core.requests import Keys, Request, Signer
-from dwd.objects.s3client.core.retry_policy import TRIES_MAX, pause_seconds, should_retry
+from dwd.objects.s3client.core.retry_policy import TRIES_MAX, choose_retry_seconds, should_retry
 from dwd.objects.s3client.credentials import Credentials
 from dwd.objects.s3client.request_timer import PROGRESS_BYTES
 from dwd.objects.s3client.server import SILENCE_SECONDS_MAX, Server, lowercase_headers, translate_connection_error
@@ -99,7 +99,7 @@ class RequestExecutor:
 
     async def pause(self, failures: int) -> None:
         """Sleeps before a retry. The delay grows with the number of `failures`."""
-        await asyncio.sleep(pause_seconds(failures, self._server.rng))
+        await asyncio.sleep(choose_retry_seconds(failures, self._server.rng))
 
     async def insist(self, act: Callable[[], Awaitable[A]]) -> A:
         """Repeats a call with back-off while its error is retryable."""
@@ -123,7 +123,7 @@ class RequestExecutor:
             keys = await self._credentials.keys()
             now = self._server.clock.unix_ms() // 1_000
             signed = self._signer.sign(request, self._place, keys, unix_seconds=now)
-            response = await self._server.exchange(signed, body)
+            response = await self._server.send_request(signed, body)
             _REQUESTS.add(method=request.method, status=response.status // 100 * 100)
             if response.status in _SUCCESS:
                 self._server.throttle.record_success()

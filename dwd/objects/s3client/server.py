@@ -87,7 +87,7 @@ class Server:
         if seconds:
             await asyncio.sleep(seconds)
 
-    async def exchange(
+    async def send_request(
         self, request: SignedRequest, body: AsyncIterator[Buffer] | None = None
     ) -> aiohttp.ClientResponse:
         """Sends the request, and returns the response with any status once its headers arrive.

@@ -44,7 +44,7 @@ def signing_key(secret: str, date: str, region: str, service: str = "s3") -> byt
     return hmac.digest(key, b"aws4_request", "sha256")
 
 
-def scope_of(date: str, region: str, service: str = "s3") -> str:
+def credential_scope(date: str, region: str, service: str = "s3") -> str:
     """Returns the credential scope. `date` is YYYYMMDD."""
     return f"{date}/{region}/{service}/aws4_request"
 
@@ -60,7 +60,7 @@ def string_to_sign(canonical_request: str, *, stamp: str, scope: str) -> str:
     return f"{ALGORITHM}\n{stamp}\n{scope}\n{digest}"
 
 
-def signature(key: bytes, text: str) -> str:
+def compute_signature(key: bytes, text: str) -> str:
     """Returns the HMAC-SHA256 of the string to sign, in hex."""
     keyed_inner, keyed_outer = _prepare_hmac(key)
     inner, outer = keyed_inner.copy(), keyed_outer.copy()

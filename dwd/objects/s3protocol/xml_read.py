@@ -101,7 +101,7 @@ def parse_document(data: bytes, root: str = "") -> Work[Element]:
     try:
         data = as_utf8(data).lstrip()
         if not _PROLOG.match(data, 0, RUN_BYTES_MAX):
-            raise malformed_xml("the document does not start with a root element, or has a DOCTYPE")
+            raise malformed_xml_error("the document does not start with a root element, or has a DOCTYPE")
         for offset in range(0, len(data), SLICE_BYTES):
             part = data[offset : offset + SLICE_BYTES]
             head, *runs = part.split(b"<")
@@ -109,7 +109,7 @@ def parse_document(data: bytes, root: str = "") -> Work[Element]:
             if runs:
                 run = max(run, len(max(runs, key=len)))
             if run > RUN_BYTES_MAX:
-                raise malformed_xml("a tag or text value is too long")
+                raise malformed_xml_error("a tag or text value is too long")
             if runs:
                 run = len(runs[-1])
             parser.feed(part)
@@ -117,11 +117,11 @@ def parse_document(data: bytes, root: str = "") -> Work[Element]:
                 yield
         element: Element = parser.close()
     except (etree.XMLSyntaxError, ValueError, LookupError):
-        raise malformed_xml("not well-formed") from None
+        raise malformed_xml_error("not well-formed") from None
     return element
 
 
-def text_of(element: Element, child: str) -> str | None:
+def find_child_text(element: Element, child: str) -> str | None:
     """Returns the text of the first child with that name, or None."""
     for candidate in element.children:
         if candidate.name == child:
@@ -129,7 +129,7 @@ def text_of(element: Element, child: str) -> str | None:
     return None
 
 
-def texts_of(element: Element) -> dict[str, str]:
+def child_texts_by_name(element: Element) -> dict[str, str]:
     """Returns the children's texts by name. For a repeated name, the first child wins."""
     return {child.name: child.text for child in reversed(element.children)}
 
@@ -138,7 +138,7 @@ def children(element: Element, name: str) -> list[Element]:
     return [child for child in element.children if child.name == name]
 
 
-def malformed_xml(why: str) -> InvalidArgument:
+def malformed_xml_error(why: str) -> InvalidArgument:
     return InvalidArgument(
         "s3.malformed_xml",
         "The XML you provided was not well-formed or did not validate against our published schema",
@@ -168,17 +168,17 @@ class _TreeBuilder:
         if self._open:
             self._open[-1][1].append(element)
         elif self._root and self._root not in {element.name, ROOT_ALIASES.get(element.name)}:
-            raise malformed_xml(f"the root element must be {self._root}")
+            raise malformed_xml_error(f"the root element must be {self._root}")
         self._open.append((element, []))
         if len(self._open) > DEPTH_MAX or self._count > ELEMENTS_MAX:
-            raise malformed_xml("too deeply nested or too long")
+            raise malformed_xml_error("too deeply nested or too long")
 
     def data(self, text: str) -> None:
         element, inside = self._open[-1]
         if not inside:
             element.text += text
             if len(element.text) > RUN_BYTES_MAX:
-                raise malformed_xml("a text value is too long")
+                raise malformed_xml_error("a text value is too long")
 
     def end(self, tag: str) -> None:
         del tag
@@ -192,7 +192,7 @@ class _TreeBuilder:
     def close(self) -> Element:
         """Returns the root element. Raises InvalidArgument if there is none."""
         if self._root_element is None:
-            raise malformed_xml("not well-formed")
+            raise malformed_xml_error("not well-formed")
         return self._root_element
 
 

@@ -91,7 +91,7 @@ class RemoteTiers:
         if bucket := self._meta.view.bucket(owner.bucket):
             self._recent_keys.remember(bucket)
         seal = self._build_cipher(stored, owner, bucket or next(deleted, None))
-        first, last = seal.span(offset, offset + length)
+        first, last = seal.encrypted_range(offset, offset + length)
         span = ByteRange(start=first, end=last)
         try:
             async with self._guard_call(tier, min(deadline, self._clock.monotonic() + CALL_SECONDS_MAX)):

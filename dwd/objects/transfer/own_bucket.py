@@ -35,7 +35,7 @@ class OwnReader:
     verifies = True
 
     def __init__(self, reader: ObjectReader) -> None:
-        self.info = remote_object(reader.info)
+        self.info = to_remote_object(reader.info)
         self._reader = reader
 
     @property
@@ -66,12 +66,12 @@ class OwnBucket:
             request = ListRequest(bucket=self.name, prefix=prefix, after=after)
             with _translate_errors():
                 page = await self._objects.list(TRANSFER, request, deadline=self._new_deadline())
-            yield tuple(remote_object(info) for info in page.objects)
+            yield tuple(to_remote_object(info) for info in page.objects)
             after, more = page.next_after, page.truncated
 
     async def find(self, key: str) -> RemoteObject | None:
         try:
-            return remote_object(await self._objects.head(TRANSFER, self.name, key, deadline=self._new_deadline()))
+            return to_remote_object(await self._objects.head(TRANSFER, self.name, key, deadline=self._new_deadline()))
         except NotFound as error:
             if error.code != "objects.no_such_key":
                 raise
@@ -160,7 +160,7 @@ class OwnBucket:
         return self._clock.monotonic() + CALL_SECONDS + transfer_bytes / BYTES_PER_SECOND_MIN
 
 
-def remote_object(info: ObjectInfo) -> RemoteObject:
+def to_remote_object(info: ObjectInfo) -> RemoteObject:
     full_checksum = info.checksum if info.checksum is not None and not info.checksum.composite else None
     return RemoteObject(
         key=info.key,

@@ -60,7 +60,7 @@ class OwnVersions:
     def unix_ms(self) -> int:
         return self._context.clock.unix_ms()
 
-    async def keeps_versions(self) -> bool:
+    async def is_versioned(self) -> bool:
         return (
             await bucket_row(self._context, self._name, deadline=self._new_deadline())
         ).versioning is not Versioning.OFF

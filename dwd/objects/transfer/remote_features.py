@@ -49,7 +49,7 @@ def feature_settings(topology: Topology, remote: str) -> dict[str, str]:
     return {row.name: row.value for row in topology.settings if row.name.startswith(_build_setting_prefix(remote))}
 
 
-def features_of(topology: Topology, row: RemoteRow) -> Features | None:
+def read_common_features(topology: Topology, row: RemoteRow) -> Features | None:
     """Returns the features that all probed buckets of a remote support.
 
     Returns None if no bucket was probed since the remote's configuration last changed.

@@ -33,10 +33,10 @@ class StoredCredentials:
         self._name = name
 
     async def keys(self) -> Keys:
-        return self._remotes.keys(self._name)
+        return self._remotes.decrypt_stored_keys(self._name)
 
     async def renew(self, refused: Keys) -> bool:
-        return self._remotes.keys(self._name) != refused
+        return self._remotes.decrypt_stored_keys(self._name) != refused
 
 
 class Remotes:
@@ -56,13 +56,13 @@ class Remotes:
         """Opens a bucket. Raises NotFound if the remote is unknown even after refreshing the control state."""
         if self._meta.view.remote(remote) is None:
             await self._meta.refresh_view(deadline=self._clock.monotonic() + ASK_SECONDS)
-        row = self.row(remote)
+        row = self.require_remote_row(remote)
         address = ServerAddress(endpoint=row.endpoint, region=row.region, virtual_host=row.virtual_host)
         return HttpBucket(
             await self._ensure_server(row), self.credentials(row), address, name, self._open_feature_store(row, name)
         )
 
-    async def bucket_names(self, remote: str) -> list[str]:
+    async def list_bucket_names(self, remote: str) -> list[str]:
         """Lists the remote's buckets. Raises NotFound and the server's errors."""
         answer = await (await self.bucket(remote, "")).executor.ask(Request(method="GET"))
         return await run_in_steps(read_bucket_names(answer.document))
@@ -71,7 +71,7 @@ class Remotes:
         """Detects a remote bucket's features by writing a test object under `folder`, unless they are already known."""
         _ = await (await self.bucket(remote, bucket)).detect_features(folder)
 
-    def row(self, remote: str) -> RemoteRow:
+    def require_remote_row(self, remote: str) -> RemoteRow:
         """Returns the remote's row from the local control state. Raises NotFound."""
         row = self._meta.view.remote(remote)
         if row is None:
@@ -82,9 +82,9 @@ class Remotes:
             )
         return row
 
-    def keys(self, remote: str) -> Keys:
+    def decrypt_stored_keys(self, remote: str) -> Keys:
         """Decrypts and caches the remote's stored keys. Raises NotFound or Corrupt."""
-        row = self.row(remote)
+        row = self.require_remote_row(remote)
         cached = self._opened.get(remote)
         if cached is None or cached[0] != row.sealed_keys:
             secret_key, session_token = decrypt_remote_keys(self._ring, remote, row.sealed_keys)

@@ -21,7 +21,7 @@ from dwd.meta.core.shard.read_objects import IMPORTED_VERSIONS_MAX
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.context import object_info
-from dwd.objects.core.headers import decode_if_extended, origin_of
+from dwd.objects.core.headers import decode_if_extended, decode_import_origin
 from dwd.objects.s3client.core.answers import ListedVersion
 from dwd.objects.s3client.core.paging import LoopGuard
 from dwd.objects.s3client.ports import RemoteObject
@@ -31,7 +31,7 @@ from dwd.objects.transfer.core.comparison import is_newer
 from dwd.objects.transfer.core.progress import KEPT_NEWER, FailedObject, SweepProgress, encode
 from dwd.objects.transfer.core.version_plan import VersionCopy, find_deleted_at_source, plan_key
 from dwd.objects.transfer.histories import read_key_histories, read_key_history, read_next_keys
-from dwd.objects.transfer.own_bucket import remote_object
+from dwd.objects.transfer.own_bucket import to_remote_object
 from dwd.objects.transfer.own_versions import OwnVersions, local_version_id
 from dwd.objects.transfer.sweep import SMALL_BYTES_MAX, Sweep, empty_source_error
 from dwd.runtime.concurrency import for_each_concurrent
@@ -103,7 +103,7 @@ class VersionSweep(Sweep):
         plans = [
             plan_key(rows, local[key]) for key, rows in page.items() if self._check_version_count(key, rows, local[key])
         ]
-        planned, is_versioned = [copy for plan in plans for copy in plan], await self._own.keeps_versions()
+        planned, is_versioned = [copy for plan in plans for copy in plan], await self._own.is_versioned()
         newer = [copy for copy in planned if self._must_keep_target(copy, is_versioned=is_versioned)]
         self._failures += [FailedObject(key=copy.source.key, why=KEPT_NEWER) for copy in newer]
         latest, skipped = {id(plan[0]) for plan in plans}, set(map(id, newer))
@@ -257,7 +257,7 @@ class VersionSweep(Sweep):
         """Deletes a key's versions, oldest first. Stops at a failure, so that an older one never becomes current."""
 
         async def delete(row: ObjectRow) -> bool:
-            origin = None if row.marker else origin_of(row.headers, row.modified)
+            origin = None if row.marker else decode_import_origin(row.headers, row.modified)
             if origin and await self._remote.bucket.with_version(origin.version).find(row.key):
                 raise Conflict("transfer.unlisted", "still serves it")  # as MinIO does with a/b once there is an a
             await self._own.delete(row)
@@ -285,15 +285,15 @@ class VersionSweep(Sweep):
 
 def _is_client_write(row: ObjectRow | None) -> bool:
     """Returns whether a client wrote the version here, as opposed to an import."""
-    return row is not None and origin_of(row.headers, row.modified) is None
+    return row is not None and decode_import_origin(row.headers, row.modified) is None
 
 
 def _is_later(row: ObjectRow, copy: VersionCopy) -> bool:
-    return is_newer(remote_object(object_info(row)), _to_object(copy.source))
+    return is_newer(to_remote_object(object_info(row)), _to_object(copy.source))
 
 
 def _build_failure(row: ObjectRow, why: str) -> FailedObject:
-    origin = origin_of(row.headers, row.modified)
+    origin = decode_import_origin(row.headers, row.modified)
     return FailedObject(key=row.key, why=f"version {origin.version if origin else local_version_id(row)}: {why}")
 
 

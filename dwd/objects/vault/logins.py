@@ -138,7 +138,7 @@ class SharedLogins:
         try:
             token, seconds = await vault.log_in(transit)
         except Unavailable as error:
-            if vault.is_refusal(error):
+            if vault.is_login_rejected(error):
                 role.state = replace(state, refused=(*others, secret), refused_unix_ms=now(), refusal=error.message)
             else:
                 role.state = replace(state, failed_unix_ms=now(), failure=error.message)

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import CONTROL_GROUP
-from dwd.base.units import first_few
+from dwd.base.units import join_first_few
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import NamedKeyRow, Standing
 from dwd.net.keys import vault
@@ -74,7 +74,7 @@ class VaultWorker:
             with suppress(DwError):  # the next round tries again
                 await self._logins.remove_unused(key.transit for key in keys.values())
         if failures := {row.name: check.failure for row, check in self._checks.items() if check.failure}:
-            message = f"cannot fetch {first_few(list(failures))}: {next(iter(failures.values()))}"
+            message = f"cannot fetch {join_first_few(list(failures))}: {next(iter(failures.values()))}"
             raise Unavailable(vault.KMS_UNAVAILABLE, message)
         return Progress.IDLE
 

@@ -21,7 +21,7 @@ from dataclasses import replace
 from typing import assert_never
 
 from dwd.base.errors import AlreadyExists, Busy, Conflict, DwError, InvalidArgument, NotFound, SafetyRefused
-from dwd.base.ids import LogIndex, ReplicaId, Stamp, stamp_of
+from dwd.base.ids import LogIndex, ReplicaId, Stamp, stamp_from_unix_ms
 from dwd.raft.core import relay
 from dwd.raft.core.configuration_codec import MEMBERS_MAX, MEMBERS_WITHOUT_RELAYS_MAX, encode_configuration
 from dwd.raft.core.configurations import list_voter_sets
@@ -56,7 +56,7 @@ def propose_configuration(
     except DwError as error:
         refuse(state, [proposal], error)
         return
-    entry = _append(state, configuration, max(stamp_of(unix_ms), state.log.last_stamp + 1))
+    entry = _append(state, configuration, max(stamp_from_unix_ms(unix_ms), state.log.last_stamp + 1))
     state.outbox.accepted.append(Accepted(proposal=proposal, index=entry.index, term=entry.term))
 
 

@@ -51,7 +51,7 @@ def describe(state: State) -> NodeStatus:
     )
 
 
-def follower_lag(state: State) -> int:
+def compute_follower_lag(state: State) -> int:
     matches = [peer.match for peer in state.progress.values()] + [peer.match for peer in _describe_relayed_peers(state)]
     return max(0, state.commit - min(matches, default=state.commit))
 

@@ -96,7 +96,7 @@ def report_unreachable(state: State, replica: ReplicaId) -> None:
     """
     progress = state.progress.get(replica)
     if progress is not None and progress.state is not ProgressState.SNAPSHOT:
-        progress.probe(progress.match + 1)
+        progress.start_probing(progress.match + 1)
     if state.role is Role.LEADER:
         if replica in state.leader_reads.quickest:
             state.leader_reads.quickest.remove(replica)

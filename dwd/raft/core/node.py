@@ -24,7 +24,7 @@ from dwd.raft.core import (
     transfer,
 )
 from dwd.raft.core import read as reading
-from dwd.raft.core.describe import describe, follower_lag
+from dwd.raft.core.describe import compute_follower_lag, describe
 from dwd.raft.core.effects import Effects
 from dwd.raft.core.elect import reset_election_timer
 from dwd.raft.core.invariants import check
@@ -165,14 +165,14 @@ class Node:
         self._state.may_relay = allowed
 
     @property
-    def in_tree(self) -> bool:
+    def is_relay_tree_learner(self) -> bool:
         """Whether this is a learner of a group that has a relay tree."""
-        return self._state.in_tree
+        return self._state.is_relay_tree_learner
 
     @property
     def uses_relays(self) -> bool:
         """Whether this replica is part of a relay tree. Its messages may then also carry other replicas' progress."""
-        return self._state.tree is not None or self._state.in_tree
+        return self._state.tree is not None or self._state.is_relay_tree_learner
 
     def campaign_early(self) -> None:
         """Campaigns early, because a newly created group has no leader to wait for."""
@@ -284,7 +284,7 @@ class Node:
 
     def follower_lag(self) -> int:
         """Returns, on the leader, how many committed entries the slowest peer lacks. It is cheap to call."""
-        return follower_lag(self._state)
+        return compute_follower_lag(self._state)
 
     def status(self) -> NodeStatus:
         return describe(self._state)

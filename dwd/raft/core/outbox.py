@@ -69,7 +69,7 @@ class Outbox:
             or self.dropped
         )
 
-    def drop(self, refusal: Refusal, source: ReplicaId) -> None:
+    def count_dropped(self, refusal: Refusal, source: ReplicaId) -> None:
         """Counts a dropped message. Senders beyond DROPPED_MAX share one counter."""
         key = (refusal, source)
         if key not in self.dropped and len(self.dropped) >= DROPPED_MAX:

@@ -104,7 +104,7 @@ class Progress:
         self.next = LogIndex(max(self.next, match + 1))
         return True
 
-    def probe(self, following: int) -> None:
+    def start_probing(self, following: int) -> None:
         """Switches to sending one Append at a time.
 
         The next index becomes `following`, or the match index plus one if that is higher.
@@ -112,11 +112,11 @@ class Progress:
         self._switch_state(ProgressState.PROBE)
         self.next = LogIndex(max(following, self.match + 1))
 
-    def replicate(self) -> None:
+    def start_pipelining(self) -> None:
         self._switch_state(ProgressState.REPLICATE)
         self.next = LogIndex(self.match + 1)
 
-    def await_snapshot(self) -> None:
+    def pause_for_snapshot(self) -> None:
         self._switch_state(ProgressState.SNAPSHOT)
 
     def reset_match(self) -> None:

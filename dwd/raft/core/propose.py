@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from dwd.base.errors import Busy, DwError
-from dwd.base.ids import LogIndex, Stamp, stamp_of
+from dwd.base.ids import LogIndex, Stamp, stamp_from_unix_ms
 from dwd.base.units import format_bytes
 from dwd.raft.core.effects import Accepted, Refused
 from dwd.raft.core.options import APPEND_OVERHEAD_BYTES, TRANSFERRING, UNCOMMITTED_FULL
@@ -23,7 +23,7 @@ def propose(state: State, items: Sequence[tuple[ProposalId, bytes]], *, unix_ms:
         refuse(state, [proposal for proposal, _ in items], obstacle)
         return
     log, term = state.log, state.term
-    index, stamp = log.last_index, max(stamp_of(unix_ms) - 1, log.last_stamp)
+    index, stamp = log.last_index, max(stamp_from_unix_ms(unix_ms) - 1, log.last_stamp)
     free_bytes = _compute_free_bytes(state)
     entries: list[Entry] = []
     accepted = state.outbox.accepted

@@ -74,7 +74,7 @@ def is_steady(state: State) -> bool:
     last, silence_max = state.log.last_index, 2 * state.options.heartbeat_ticks
     if not state.commit == state.applied == state.log.stable == last or not state.may_lead:
         return False
-    if state.doubt is not None or state.offer is not None or state.tree is not None or state.in_tree:
+    if state.doubt is not None or state.offer is not None or state.tree is not None or state.is_relay_tree_learner:
         return False
     if state.role is not Role.LEADER:
         return state.leader != NO_REPLICA and state.timers.election <= silence_max

@@ -21,7 +21,7 @@ def majority(voters: int) -> int:
     return voters // 2 + 1
 
 
-def agreed_index(matches: Iterable[int]) -> LogIndex:
+def compute_majority_index(matches: Iterable[int]) -> LogIndex:
     """Returns the highest index that a majority has reached, given one match index per voter, or 0 if empty."""
     ordered = sorted(matches, reverse=True)
     return LogIndex(ordered[majority(len(ordered)) - 1] if ordered else 0)
@@ -29,7 +29,7 @@ def agreed_index(matches: Iterable[int]) -> LogIndex:
 
 def compute_quorum_index(halves: Iterable[Half], match: Callable[[ReplicaId], int]) -> LogIndex:
     """Returns the highest index or round that a majority of every voter set in `halves` has reached."""
-    return min(agreed_index(map(match, half)) for half in halves)
+    return min(compute_majority_index(map(match, half)) for half in halves)
 
 
 def holds_majority(halves: Iterable[Half], has: Callable[[ReplicaId], bool]) -> bool:

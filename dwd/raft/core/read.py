@@ -264,9 +264,9 @@ def _send_request(state: State, read: ReadId) -> None:
 
 
 def receive_read_reply(state: State, reply: ReadReply) -> None:
-    if reply.source not in {state.leader, state.feeder} and not state.in_tree:
+    if reply.source not in {state.leader, state.feeder} and not state.is_relay_tree_learner:
         return
-    if unverified_tail.receive_answer(state, reply):
+    if unverified_tail.receive_tail_confirmation(state, reply):
         return
     reads = state.peer_reads
     if reads.request != reply.read:

@@ -27,14 +27,14 @@ def receive_append_reply(state: State, reply: AppendReply) -> None:
     advanced = progress.record_ack(min(reply.match, state.last_sendable_index))  # a learner may be ahead of its relay
     in_log = progress.match >= state.log.base.index
     if progress.state is ProgressState.PROBE or (progress.state is ProgressState.SNAPSHOT and in_log):
-        progress.replicate()
+        progress.start_pipelining()
     if not (advanced and leads):
         return
     if progress.match > state.commit:
         advance_commit(state)
     if state.role is Role.LEADER and witness.is_interim_leader(state):
         witness.hand_over(state)
-    transfer.advance(state)
+    transfer.send_timeout_now_if_ready(state)
 
 
 def _handle_rejection(state: State, progress: Progress, reply: AppendReply) -> None:
@@ -47,5 +47,5 @@ def _handle_rejection(state: State, progress: Progress, reply: AppendReply) -> N
         return
     index, _ = state.log.find_last_at_or_below(reply.hint_index, reply.hint_term)
     previous_probe = progress.next if progress.state is ProgressState.PROBE else 0
-    progress.probe(min(index, state.last_sendable_index) + 1)
+    progress.start_probing(min(index, state.last_sendable_index) + 1)
     progress.paused = progress.next == previous_probe

@@ -45,4 +45,4 @@ def _retry_lost_messages(state: State, peer: ReplicaId, progress: Progress) -> N
         progress.stall_due = False
         progress.stalled_rounds += 1
         if progress.stalled_rounds > STALLED_ROUNDS_MAX:
-            progress.probe(progress.match + 1)
+            progress.start_probing(progress.match + 1)

@@ -54,7 +54,7 @@ def _get_fan_out(state: State) -> int:
         large = state.may_relay and len(state.configurations.members) > state.options.relay_above
         return state.options.relay_fan_out if large else 0
     healthy = state.may_lead and not state.hindered and state.doubt is None
-    return state.fan_out if healthy and state.leader != NO_REPLICA and state.in_tree else 0
+    return state.fan_out if healthy and state.leader != NO_REPLICA and state.is_relay_tree_learner else 0
 
 
 def tick(state: State) -> None:

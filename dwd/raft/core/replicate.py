@@ -37,7 +37,7 @@ def _replicate_to(state: State, replica: ReplicaId, progress: Progress) -> None:
             return
         previous_term = log.term_of(progress.next - 1)
         if previous_term is None:
-            progress.await_snapshot()
+            progress.pause_for_snapshot()
             offer_snapshot(state, replica)
             return
         if progress.next < log.cache_first:
@@ -92,7 +92,7 @@ def send_fetched_entries(state: State, target: ReplicaId, entries: Sequence[Entr
     progress.fetching = False
     state.feed = True
     if not entries:
-        progress.await_snapshot()
+        progress.pause_for_snapshot()
         offer_snapshot(state, target)
         return
     first = entries[0].index

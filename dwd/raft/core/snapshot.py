@@ -102,7 +102,7 @@ def finish_transfer(state: State, replica: ReplicaId, *, ok: bool) -> None:
     """
     progress = state.progress.get(replica)
     if progress is not None and progress.state is ProgressState.SNAPSHOT:
-        progress.probe(state.log.base.index + 1 if ok else progress.match + 1)
+        progress.start_probing(state.log.base.index + 1 if ok else progress.match + 1)
         state.feed = True
 
 

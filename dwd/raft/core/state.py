@@ -154,7 +154,7 @@ class State:
         return self.configurations.current
 
     @property
-    def in_tree(self) -> bool:
+    def is_relay_tree_learner(self) -> bool:
         """Whether this is a learner of a group that has a relay tree."""
         return self.fan_out > 0 and self.role is Role.FOLLOWER and self.replica not in self.configurations.voters
 

@@ -57,7 +57,7 @@ FromLeader = Append | Heartbeat | SnapshotOffer | TimeoutNow
 def step(state: State, message: Message) -> None:
     refusal = _check_sender_and_term(state, message)
     if refusal is not None:
-        state.outbox.drop(refusal, message.source)
+        state.outbox.count_dropped(refusal, message.source)
         return
     _RULES[type(message)](state, message)
 

@@ -45,7 +45,7 @@ def begin(state: State, target: ReplicaId | None) -> None:
     if state.transfer is None:
         state.transfer = Transfer(target=target)
         thrift.stop_delaying(state)
-    advance(state)
+    send_timeout_now_if_ready(state)
 
 
 def _validate_target(state: State, target: ReplicaId) -> None:
@@ -65,7 +65,7 @@ def _validate_target(state: State, target: ReplicaId) -> None:
         )
 
 
-def advance(state: State) -> None:
+def send_timeout_now_if_ready(state: State) -> None:
     """Sends TimeoutNow once the target has the leader's whole log."""
     transfer = state.transfer
     if transfer is None or transfer.asked:

@@ -53,7 +53,7 @@ class Tree:
         self.configuration, self.fan_out = configuration, fan_out
         voting = {member.replica for member in configuration.voters()}.union(configuration.outgoing)
         learners = sorted(member.replica for member in configuration.members if member.replica not in voting)
-        levels = levels_below(learners, NO_REPLICA if self.leader == NO_REPLICA else own, fan_out)
+        levels = list_descendants_by_level(learners, NO_REPLICA if self.leader == NO_REPLICA else own, fan_out)
         self.children, previous, self.distant = list(levels[0]) if levels else [], self.distant, {}
         for level, replicas in enumerate(levels[1:], 2):
             for replica in replicas:
@@ -82,7 +82,9 @@ class Tree:
         return [replica for replica, peer in self.distant.items() if now - peer.named > patience * (peer.level - 1)]
 
 
-def levels_below(learners: Sequence[ReplicaId], root: ReplicaId, fan_out: int) -> list[Sequence[ReplicaId]]:
+def list_descendants_by_level(
+    learners: Sequence[ReplicaId], root: ReplicaId, fan_out: int
+) -> list[Sequence[ReplicaId]]:
     """Returns the descendants of `root`, level by level. Root 0 is the leader, and an unknown root has none."""
     if root != NO_REPLICA and root not in learners:
         return []

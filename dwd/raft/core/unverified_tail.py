@@ -90,7 +90,7 @@ def request_tail_confirmation(state: State) -> None:
     )
 
 
-def receive_answer(state: State, reply: ReadReply) -> bool:
+def receive_tail_confirmation(state: State, reply: ReadReply) -> bool:
     """Handles the leader's reply to the request to confirm the log tail. Returns False for any other reply."""
     doubt = state.doubt
     if doubt is None or doubt.request != reply.read:

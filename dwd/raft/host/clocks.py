@@ -18,7 +18,7 @@ from dwd.base.ids import GroupId, NodeId
 from dwd.raft.core.types import Role
 from dwd.raft.host.clock_guard import HANDOVER_SECONDS, RENEW_SECONDS, ClockGuard
 from dwd.raft.host.engine import Engine
-from dwd.raft.host.relays import reference_nodes
+from dwd.raft.host.relays import list_comparison_nodes
 
 _log = structlog.get_logger("dwd.raft")
 
@@ -99,7 +99,7 @@ class ClockProbe:
         """Returns the nodes whose clocks to poll: the other voters of this node's groups, or relay tree neighbors."""
         nodes: set[NodeId] = set()
         for replica in self._engine.replicas.values():
-            nodes.update(reference_nodes(replica))
+            nodes.update(list_comparison_nodes(replica))
         return sorted(nodes - {self._node})[:PEERS_MAX]
 
     async def _poll_clock(self, node: NodeId) -> None:

@@ -62,7 +62,7 @@ class Copy:
     idle_since: float = 0.0
 
     @property
-    def hashes(self) -> Path:
+    def hashes_path(self) -> Path:
         return _get_hashes_path(self.path)
 
 
@@ -106,7 +106,7 @@ class Copies:
             sending = self._track_transfer(request, copy)
             yield SnapshotHeader(token=copy.token, meta=copy.meta, bytes_total=copy.bytes_total, digest=copy.digest)
             span = _resolve_range(request, copy.bytes_total)
-            hashes = await self._lanes.run(partial(read_hashes, copy.hashes, span)) if span.length else b""
+            hashes = await self._lanes.run(partial(read_hashes, copy.hashes_path, span)) if span.length else b""
             for extents in _plan_chunks(request, span, hashes):
                 data = await self._lanes.run(partial(read_extents, copy.path, extents))
                 await self._throttle(len(data))

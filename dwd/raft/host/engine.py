@@ -296,7 +296,7 @@ class Engine:
         """
         self._tick_due = False
         now = self._clock.monotonic()
-        if not self.quiet.is_pulse_due(max(now, self._expired_at)):  # timers may fire a little early
+        if not self.quiet.check_pulse_or_resume(max(now, self._expired_at)):  # timers may fire a little early
             return
         ticks = self.quiet.send_pulse(now)
         for node in self.hibernation.peers() - self.quiet.partners:  # the control leader vouches for them

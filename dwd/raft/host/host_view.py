@@ -92,7 +92,7 @@ class HostView:
         replica = self._engine.replicas.get(group)
         return NodeId(0) if replica is None else replica.leadership.node
 
-    def silent_seconds(self, group: GroupId) -> float | None:
+    def seconds_without_leader(self, group: GroupId) -> float | None:
         """Returns the seconds since the replica last led or heard from a leader.
 
         Returns None if neither has happened since startup.

@@ -43,8 +43,8 @@ GRACE_HEARTBEATS = 2
 class QuietMode:
     """Switches a node between regular ticks and pulses, the infrequent heartbeats of an idle cluster.
 
-    The engine reports events to this object. While ticks are stopped, it calls `is_pulse_due` on each iteration and at
-    `deadline`. Times are monotonic.
+    The engine reports events to this object. While ticks are stopped, it calls `check_pulse_or_resume` on each
+    iteration and at `deadline`. Times are monotonic.
     """
 
     def __init__(
@@ -120,7 +120,7 @@ class QuietMode:
     def deadline(self) -> float:
         return min(self._pulse_deadline(), self._reading_since + self._grace_seconds)
 
-    def is_pulse_due(self, now: float) -> bool:
+    def check_pulse_or_resume(self, now: float) -> bool:
         """Returns whether to send a pulse now. If anything is overdue, it resumes ticks instead."""
         if self._is_pulse_received:
             return True

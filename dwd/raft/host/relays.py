@@ -31,13 +31,13 @@ def iter_reported_nodes(replica: Replica, parcels: Sequence[Parcel]) -> Iterator
         yield from (node for node in map(replica.node_of, named) if node != NO_NODE)
 
 
-def reference_nodes(replica: Replica) -> list[NodeId]:
+def list_comparison_nodes(replica: Replica) -> list[NodeId]:
     """Returns the group's nodes with which this node compares its clock and disk.
 
     These are normally the voters. A learner in a tree uses the next members by ID, to avoid overloading the voters.
     """
     _, configuration = replica.configurations[-1]
-    if not replica.core.in_tree:
+    if not replica.core.is_relay_tree_learner:
         return [member.node for member in configuration.voters()]
     members = configuration.members
     after = bisect_right(members, replica.id, key=lambda member: member.replica)

@@ -61,7 +61,7 @@ def describe(
         first=status.first,
         log_bytes=log.bytes_held(group),
         configuration=status.configuration,
-        members=_describe_members(status, last_contact, copies, in_tree=replica.core.in_tree),
+        members=_describe_members(status, last_contact, copies, in_tree=replica.core.is_relay_tree_learner),
         snapshot=transfers.progress(group),
         tail_doubt=status.tail_doubt,
         failed=None,
@@ -74,7 +74,7 @@ def describe(
     )
 
 
-def known_members(configuration: Configuration, own: ReplicaId, *, in_tree: bool) -> Sequence[Member]:
+def list_members_to_report(configuration: Configuration, own: ReplicaId, *, in_tree: bool) -> Sequence[Member]:
     """Returns the members to include in a replica's status.
 
     A learner in a relay tree omits the other learners. It knows nothing about them, and the total size of all nodes'
@@ -91,7 +91,7 @@ def _describe_members(
     peers = {peer.replica: peer for peer in status.peers}
     own_match = status.persisted if status.role is Role.LEADER else ZERO_INDEX
     statuses = []
-    for member in known_members(status.configuration, status.replica, in_tree=in_tree):
+    for member in list_members_to_report(status.configuration, status.replica, in_tree=in_tree):
         peer = peers.get(member.replica)
         if member.replica == status.replica or peer is None:
             match, state = (own_match if member.replica == status.replica else ZERO_INDEX), ""

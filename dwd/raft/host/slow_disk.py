@@ -16,7 +16,7 @@ from dwd.base.ids import GroupId, NodeId
 from dwd.raft.core.types import Role
 from dwd.raft.host.disk_latency import DiskLatency
 from dwd.raft.host.engine import Engine
-from dwd.raft.host.relays import reference_nodes
+from dwd.raft.host.relays import list_comparison_nodes
 from dwd.raft.telemetry import DISK_SLOW, HANDED_OVER, SYNC_P99_SECONDS
 from dwd.raft.transport import NODES, Pace, Transport
 
@@ -84,7 +84,7 @@ class SlowDisk:
         nodes: set[NodeId] = set()
         for replica in self._engine.replicas.values():
             if not replica.dormant:
-                nodes.update(reference_nodes(replica))
+                nodes.update(list_comparison_nodes(replica))
         return nodes - {self._node}
 
     def _transfer_leaderships(self, now: float) -> None:

@@ -99,7 +99,7 @@ class Epochs:
         return self._record.epoch
 
     @property
-    def order(self) -> RecoveryOrder | None:
+    def pending_order(self) -> RecoveryOrder | None:
         return self._record.order
 
     @property

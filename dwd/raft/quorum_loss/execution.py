@@ -67,7 +67,9 @@ class Execution:
 
     def orders(self) -> tuple[RecoveryOrder, ...]:
         """Returns the last executed recovery instructions and the pending ones, omitting whichever do not exist."""
-        return tuple(order for order in (self._epochs.last_executed_order, self._epochs.order) if order is not None)
+        return tuple(
+            order for order in (self._epochs.last_executed_order, self._epochs.pending_order) if order is not None
+        )
 
     def report(self) -> NodeReport:
         replicas = tuple(_build_report(self._host.status(group)) for group in self._host.groups())
@@ -84,7 +86,7 @@ class Execution:
     async def obey(self) -> None:
         """Executes the stored recovery instructions, if any. Raises DwError, after which the call can be retried."""
         async with self._lock:
-            order = self._epochs.order
+            order = self._epochs.pending_order
             if order is None:
                 return
             installations = {item.group: item for item in order.get_installations(self._node)}

@@ -124,7 +124,7 @@ class GrpcTransport:
         """Sends the local recovery epoch to `node`."""
         if self._handler is not None:
             lanes = self._lanes.get(node) or self._open_streams(node, self._handler)
-            lanes[0].announce()
+            lanes[0].announce_epoch()
 
     def _open_streams(self, node: NodeId, handler: TransportHandler) -> tuple[PeerStream, PeerStream]:
         if len(self._lanes) >= PEERS_MAX:
@@ -198,7 +198,7 @@ class PeerStream:
         self._was_used = False
         """Whether other messages were sent since the last node heartbeat (`Beat`)."""
 
-    def announce(self) -> None:
+    def announce_epoch(self) -> None:
         """Sends a frame even if nothing is queued, to announce this node's recovery epoch."""
         self._sender.force_send()
 

@@ -16,7 +16,7 @@ from dwd.base.errors import Corrupt, DwError, NoSpace, StorageFailed
 from dwd.raft.snapshots.pages import RANGE_BYTES, Extent, file_digest, hash_extent
 from dwd.runtime import portable
 from dwd.runtime.files import File
-from dwd.runtime.os_files import OsFiles, sync_draft
+from dwd.runtime.os_files import OsFiles, sync_temporary_file
 
 CopyOwn = Callable[[Path], object]
 """Writes a copy of the replica's own state. It blocks."""
@@ -76,7 +76,7 @@ class IncomingFile:
         """Syncs and verifies the file. Raises Corrupt if its size or digest differs from the sender's."""
         file = self._open()
         try:
-            sync_draft(file)
+            sync_temporary_file(file)
             file.drop_cache(0, 0)  # a sync may have failed before a restart, so the digest must read the disk
             actual_size = file.size()
         except StorageFailed:

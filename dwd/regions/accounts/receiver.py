@@ -210,7 +210,7 @@ class AccountReceiver:
             sealed = new_named_key(self._ring, account.name.removeprefix(named_keys.PREFIX))
         elif offered.secret:
             sealed = encrypt_secret(self._ring, AccessKey(id=account.name, secret=offered.secret))
-        profile = DEFAULT_PROFILE.of(self._meta.view.topology())
+        profile = DEFAULT_PROFILE.effective_value(self._meta.view.topology())
         try:
             await self._meta.control(
                 MergeAccount(account=account, box=sealed, profile=profile), deadline=self._new_deadline()

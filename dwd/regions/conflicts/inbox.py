@@ -68,7 +68,9 @@ async def read_conflicts_page(meta: MetaClient, query: ConflictsPage, *, deadlin
     return ConflictsAnswer(records=tuple(records[:limit]), more=bool(cut_short) or len(records) > limit)
 
 
-async def find(meta: MetaClient, bucket: str, key: str, dot: Stamp | None, *, deadline: float) -> ConflictRecord:
+async def find_conflict(
+    meta: MetaClient, bucket: str, key: str, dot: Stamp | None, *, deadline: float
+) -> ConflictRecord:
     """Returns the conflict record of the losing write whose identifier is `dot`.
 
     If `dot` is None, returns the key's only record, and raises InvalidArgument if the key has several. Raises NotFound

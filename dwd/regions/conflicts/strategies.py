@@ -53,14 +53,14 @@ def resolver_region(charter: FederationConfig, settings: Replication) -> Region 
     )
 
 
-def plan_for(  # noqa: PLR0911 - a table
+def plan_resolution(  # noqa: PLR0911 - a table
     record: ConflictRecord, settings: Replication, charter: FederationConfig, versioning: Versioning
 ) -> Plan:
     """Returns how and when the bucket's strategy resolves this conflict.
 
     Raises NotFound for a region that is not yet in the federation config.
     """
-    if record.loser.is_unvoted:
+    if record.loser.lacked_quorum:
         return Plan(words="needs an operator: it was written to outdated disks without a vote")
     if record.is_early:
         return Plan(words="waiting for the winning version to arrive")

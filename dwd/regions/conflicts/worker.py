@@ -20,7 +20,7 @@ from dwd.meta.core.shard.replication.conflict_commands import ConflictsPage, Cou
 from dwd.objects.context import Context
 from dwd.regions.conflicts.hook import Webhooks, merge_with_hook
 from dwd.regions.conflicts.resolution import OpenConflict, default_conflict_suffix
-from dwd.regions.conflicts.strategies import plan_for, resolver_region
+from dwd.regions.conflicts.strategies import plan_resolution, resolver_region
 from dwd.runtime.observability.metrics import Audience, gauge
 from dwd.runtime.worker import Progress
 
@@ -116,7 +116,7 @@ class Resolver:
             if outdated or not self._meta.leads(group):
                 self._due_unix_ms = 0.0
                 return
-            plan = plan_for(record, settings, config, row.versioning)
+            plan = plan_resolution(record, settings, config, row.versioning)
             if plan.keep is not None:
                 who = f"strategy {settings.strategy}"
                 case = OpenConflict(context=self._context, row=row, record=record, who=who, automatic=True)

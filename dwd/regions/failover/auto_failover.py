@@ -117,5 +117,5 @@ class AutoFailover:
             due = transitions.may_auto_fail_over(charter, now) and charter.region_by_number(lost.number) == lost
             return transitions.fence(charter, record) if due else charter
 
-        if transitions.record_of(await self._parts.change_config(fence_if_due), record.name) is not None:
+        if transitions.find_failover(await self._parts.change_config(fence_if_due), record.name) is not None:
             await self._parts.finish_failover(record.name)

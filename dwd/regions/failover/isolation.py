@@ -29,7 +29,11 @@ With only two regions, neither can distinguish the other's failure from its own 
 
 def get_isolation_policy(view: ControlView, federation: Federation) -> WhenCutOff:
     """Returns the region's effective isolation policy. With fewer than MEMBERS_MIN regions, it is always SERVE."""
-    return WHEN_CUT_OFF.of(view.topology()) if len(federation.charter.members()) >= MEMBERS_MIN else WhenCutOff.SERVE
+    return (
+        WHEN_CUT_OFF.effective_value(view.topology())
+        if len(federation.charter.members()) >= MEMBERS_MIN
+        else WhenCutOff.SERVE
+    )
 
 
 class Isolation:

@@ -11,7 +11,7 @@ from dwd.base.failovers import Failover, FailoverKind, Partition
 from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId, job_name
 from dwd.base.regions import FederationConfig, Region, RegionState
-from dwd.base.units import counted, first_few, format_bytes
+from dwd.base.units import counted, format_bytes, join_first_few
 from dwd.meta.core.control.queries import GetJob
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.regions.failover.context import FailoverContext
@@ -101,7 +101,7 @@ def warn_of_unserved_buckets(
     target has no vote.
     """
     names = sorted({*unheld, *charter.strong_buckets_only_in(source, but_not=target)})
-    return (f"{target.name} cannot serve these buckets of {source.name}: {first_few(names)}",) if names else ()
+    return (f"{target.name} cannot serve these buckets of {source.name}: {join_first_few(names)}",) if names else ()
 
 
 def successors_of(charter: FederationConfig, region: Region) -> list[Region]:

@@ -25,7 +25,7 @@ from dwd.base.ids import CONTROL_GROUP
 from dwd.base.json_form import from_json, to_json
 from dwd.base.regions import Federation, Region, RegionState
 from dwd.base.replication import REPLICATION
-from dwd.base.units import first_few
+from dwd.base.units import join_first_few
 from dwd.meta.client import MetaClient
 from dwd.meta.records import Records
 from dwd.regions.failover.core import differences, obstacles
@@ -228,7 +228,7 @@ class ReadinessMonitor:
             yield direction.report("lag", problem, "dwctl geo status # shows the cause", run_in=direction.source.name)
         backlog = backlog or Arrears()
         yield from obstacles.check_replication(direction, backlog)
-        yield from obstacles.check_automatic(direction, matrix.federation.charter, target, self._clock.unix_ms())
+        yield from obstacles.check_auto_failover(direction, matrix.federation.charter, target, self._clock.unix_ms())
         if target and direction.target not in silent:
             if target.is_unavailable:
                 yield direction.report("state", f"{direction.target.name} cannot serve all data", "dwctl why cluster")
@@ -237,7 +237,7 @@ class ReadinessMonitor:
             is_shared = partial(self._is_shared, direction)
             yield from differences.compare(direction, source, target, is_shared, is_stale=bool(silent))
         if unheld := list(self._list_unreplicated_buckets(direction)):
-            problem = f"{direction.target.name} does not store all objects of {first_few(unheld)}"
+            problem = f"{direction.target.name} does not store all objects of {join_first_few(unheld)}"
             yield direction.report("buckets", problem, f"dwctl geo bucket {unheld[0]} --regions REGIONS", warn=False)
 
     def _is_shared(self, direction: Direction, bucket: str) -> bool:
@@ -248,7 +248,7 @@ class ReadinessMonitor:
         )
 
     def _list_unreplicated_buckets(self, direction: Direction) -> Iterator[str]:
-        for bucket in self._meta.view.buckets_with(REPLICATION):
+        for bucket in self._meta.view.buckets_with_document(REPLICATION):
             settings = try_get_replication(self._meta.view, bucket)
             if settings and settings.is_stored_in(direction.source) and not settings.is_full_replica(direction.target):
                 yield bucket

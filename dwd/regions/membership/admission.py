@@ -48,7 +48,7 @@ class RegionAdmission:
         if (peer.kind is PeerKind.JOIN) != (method == APPLY):
             raise PermissionDenied("federation.method", f"{peer} is not allowed to call {method}")
 
-    def region_of(self, peer: Peer, epoch: int, audience: Audience) -> Region:
+    def authorize_region(self, peer: Peer, epoch: int, audience: Audience) -> Region:
         """Returns the caller's region after checking its state and epoch. Raises PermissionDenied or Unavailable."""
         return require_admitted(self._require_federation().charter.region_by_number(int(peer.name)), epoch, audience)
 

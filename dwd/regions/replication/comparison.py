@@ -21,7 +21,7 @@ from dwd.base.ids import RegionId
 from dwd.base.regions import Region
 from dwd.meta.core.shard.replication import anti_entropy
 from dwd.meta.core.shard.replication.anti_entropy import leaf_sort_key
-from dwd.meta.core.shard.replication.filters import rank_of
+from dwd.meta.core.shard.replication.filters import version_sort_key
 from dwd.meta.core.shard.replication.queries import Delivery, Sighting, TreeNode
 from dwd.meta.core.shard.replication.rows import Slot
 from dwd.regions.membership.ports import A, Ask, Links
@@ -212,14 +212,16 @@ def _expected_entries(
     """
     for key in oldest.keys() - {slot.key for slot in (*sender, *receiver)}:
         del oldest[key]
-    live_ranks = {slot: rank_of(slot, entry.dated) for slot, entry in receiver.items() if not entry.deleted}
+    live_ranks = {slot: version_sort_key(slot, entry.dated) for slot, entry in receiver.items() if not entry.deleted}
     for slot, rank in live_ranks.items():
         if rank:
             oldest[slot.key] = min(rank, oldest.get(slot.key, rank))
     return {
         slot: entry
         for slot, entry in sender.items()
-        if not entry.left_out or slot in live_ranks or oldest.get(slot.key, math.inf) < rank_of(slot, entry.dated)
+        if not entry.left_out
+        or slot in live_ranks
+        or oldest.get(slot.key, math.inf) < version_sort_key(slot, entry.dated)
     }
 
 

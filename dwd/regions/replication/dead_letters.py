@@ -28,7 +28,9 @@ async def list_dead_letters(
             query = replace(query, after=wanted[-1].slot)
 
 
-async def retry(meta: MetaClient, bucket: str, region: RegionId, *, key: str = "", force: bool, deadline: float) -> int:
+async def retry_dead_letters(
+    meta: MetaClient, bucket: str, region: RegionId, *, key: str = "", force: bool, deadline: float
+) -> int:
     """Queues the changes that `region` rejected for an immediate retry, and returns how many there are.
 
     A change that is rejected again becomes a dead letter again.

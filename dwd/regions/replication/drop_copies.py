@@ -207,7 +207,7 @@ class LeftBuckets:
         view, federation = self._meta.view, self._meta.view.federation()
         if federation is None or federation.own.witness or not self._meta.leads(CONTROL_GROUP):
             return Progress.IDLE
-        configs = ((name, try_get_replication(view, name)) for name in view.buckets_with(REPLICATION))
+        configs = ((name, try_get_replication(view, name)) for name in view.buckets_with_document(REPLICATION))
         moves = [
             (name, config.moved_unix_ms)
             for name, config in configs

@@ -11,7 +11,7 @@ from itertools import accumulate
 from dwd.base.errors import Corrupt, DwError, InvalidArgument, InvariantViolation, Unavailable
 from dwd.base.failovers import Failover
 from dwd.base.frozen import frozen
-from dwd.base.ids import Stamp, stamp_of
+from dwd.base.ids import Stamp, stamp_from_unix_ms
 from dwd.base.limits import SLOW_LINK_SECONDS
 from dwd.base.regions import Region, RegionState
 from dwd.base.units import KIB
@@ -149,7 +149,7 @@ class ObjectReplicator:
         parcel = await self._read_version(slot, 0)
         if parcel is None:
             return TAKEN  # a tombstone that every region had
-        vouched = stamp_of(self.context.clock.unix_ms()) if forced else parcel.entry.changed
+        vouched = stamp_from_unix_ms(self.context.clock.unix_ms()) if forced else parcel.entry.changed
         version = self._encode_version(parcel, vouched)
         if isinstance(version, Acknowledgement):
             return version

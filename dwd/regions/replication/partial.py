@@ -12,7 +12,7 @@ from dwd.base.crdt.register import Register, merge
 from dwd.base.regions import Region
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.replication.commands import SettleDebts
-from dwd.meta.core.shard.replication.filters import rank_of
+from dwd.meta.core.shard.replication.filters import version_sort_key
 from dwd.meta.core.shard.replication.queries import FindRelatives
 from dwd.meta.core.shard.replication.rows import Debt, SharedEntry
 from dwd.regions.replication.messages import Offered
@@ -47,7 +47,7 @@ async def queue_later_versions(meta: MetaClient, bucket: str, sender: Region, on
             await meta.shard(meta.view.group_of(bucket, one.slot.key), command, deadline=deadline)
 
 
-def source_of(meta: MetaClient, bucket: str, sender: Region, one: Offered) -> Region:
+def choose_source_region(meta: MetaClient, bucket: str, sender: Region, one: Offered) -> Region:
     """Returns the region to record as a received version's source. The version is not offered to that region.
 
     Normally this is the sender. A partial replica names itself, so that it offers the version back to the sender.
@@ -62,8 +62,8 @@ async def _find_key_versions(
     meta: MetaClient, bucket: str, offered: Offered, deadline: float
 ) -> list[tuple[int, SharedEntry]]:
     """Returns local versions of the offered key, each with its rank minus the offered version's rank."""
-    if not (rank := rank_of(offered.slot, offered.register.client_dot)):
+    if not (rank := version_sort_key(offered.slot, offered.register.client_dot)):
         return []
     query = FindRelatives(bucket=bucket, key=offered.slot.key, rank=rank)
     answer = await meta.read_key(bucket, query.key, query, deadline=deadline)
-    return [(rank_of(entry.slot, entry.register.client_dot) - rank, entry) for entry in answer.entries]
+    return [(version_sort_key(entry.slot, entry.register.client_dot) - rank, entry) for entry in answer.entries]

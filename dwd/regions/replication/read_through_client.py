@@ -25,7 +25,7 @@ from dwd.base.regions import Federation, Region
 from dwd.base.replication import Replication
 from dwd.base.versions import CURRENT, LATEST, NULL_VERSION, Versioning
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.core.shard.replication.filters import rank_of
+from dwd.meta.core.shard.replication.filters import version_sort_key
 from dwd.meta.core.shard.replication.queries import GetKeyState, KeyStateAnswer
 from dwd.meta.core.shard.replication.rows import Content, SharedEntry, Slot
 from dwd.objects.at_rest import Unsealer
@@ -179,7 +179,7 @@ class ReadThroughClient:
             states = await self._read_key_states(own, sources, replace(query, floor=floor), deadline)
             horizon = 0 if seeding or settings.is_filtered(own) else states[own].horizon
             best = _select_version(own, states, version if named else 0, horizon)
-            rank = NULL_VERSION if best is None else rank_of(best[1].slot, best[1].register.client_dot)
+            rank = NULL_VERSION if best is None else version_sort_key(best[1].slot, best[1].register.client_dot)
             if named or rank >= max(state.floor for state in states.values()):
                 break
         unsure = best is None
@@ -294,7 +294,7 @@ def _select_version(
             if known is None or _is_ahead(entry.register, known[1].register):
                 merged[entry.slot.name] = region, entry
     live = [pair for slot, pair in merged.items() if name in {0, slot} and not pair[1].register.deleted]
-    return max(live, key=lambda pair: rank_of(pair[1].slot, pair[1].register.client_dot), default=None)
+    return max(live, key=lambda pair: version_sort_key(pair[1].slot, pair[1].register.client_dot), default=None)
 
 
 def _require_undisputed(own: Region, states: dict[Region, KeyStateAnswer], settings: Replication, slot: Slot) -> None:

@@ -190,7 +190,7 @@ class Receiver:
             one.left_out and not await partial.has_same_or_earlier(self._meta, row.name, one, here, deadline=deadline)
         ):
             return TAKEN
-        if await replacements.is_missing(self._meta, row.name, one, sender.number, deadline=deadline):
+        if await replacements.must_await_replacement(self._meta, row.name, one, sender.number, deadline=deadline):
             return WANTED
         key, content, inline, block, storage_class = one.slot.key, None, None, None, ""
         if needs_content(here, one.register):
@@ -217,7 +217,7 @@ class Receiver:
             versioning=row.versioning,
             slot=one.slot.name,
             register=one.register,
-            source=partial.source_of(self._meta, row.name, sender, one).number,
+            source=partial.choose_source_region(self._meta, row.name, sender, one).number,
             vouched=one.vouched,
             content=content,
             inline=inline,

@@ -28,7 +28,9 @@ from dwd.meta.core.shard.replication.rows import SharedEntry, Slot
 from dwd.regions.replication.messages import TAKEN, WANTED, Acknowledgement, Offered, error_to_ack
 
 
-async def is_missing(meta: MetaClient, bucket: str, one: Offered, sender: RegionId, *, deadline: float) -> bool:
+async def must_await_replacement(
+    meta: MetaClient, bucket: str, one: Offered, sender: RegionId, *, deadline: float
+) -> bool:
     """Returns whether this region must wait for a replacement before it merges the offered version.
 
     A replacement that lost a conflict here becomes a conflict record once the sender has the winning write. Raises

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from dwd.base.errors import Unavailable, VersionRefused
-from dwd.base.ids import GroupId, stamp_ms, stamp_of
+from dwd.base.ids import GroupId, stamp_from_unix_ms, stamp_ms
 from dwd.base.regions import Federation, Region
 from dwd.base.replication import Replication
 from dwd.base.units import DAY_MS
@@ -72,7 +72,7 @@ def desired_replication(view: ControlView, federation: Federation, row: BucketRo
     identity, settings = view.shared_bucket_id(row.name), view.replication(row.name)
     peers = settings.peers(federation) if identity else ()
     others_seed = federation.own.name not in settings.sources or any(
-        settings.is_full_replica(region) and settings.is_established(region) for region in peers
+        settings.is_full_replica(region) and settings.can_seed_others(region) for region in peers
     )
     return ShareBucket(
         bucket=row.name,
@@ -105,7 +105,7 @@ def next_step(share: Share | None, wanted: ShareBucket | None, now_unix_ms: int)
         return AdoptVersions(bucket=share.bucket)
     old_unix_ms = now_unix_ms - TOMBSTONE_MS_MIN
     if share.identity and share.collectable and stamp_ms(share.collectable) < old_unix_ms - COLLECT_EVERY_MS:
-        return CollectTombstones(bucket=share.bucket, before=stamp_of(old_unix_ms))
+        return CollectTombstones(bucket=share.bucket, before=stamp_from_unix_ms(old_unix_ms))
     return None
 
 

@@ -43,7 +43,9 @@ class Throttle:
 
     def limit(self, region: RegionId) -> int:
         """Returns the current limit for all nodes together in bytes per second, or 0 if there is none."""
-        return rate_at(parse_schedule(BANDWIDTH.of(self._meta.view.topology(), region=region)), self._clock.unix_ms())
+        return rate_at(
+            parse_schedule(BANDWIDTH.effective_value(self._meta.view.topology(), region=region)), self._clock.unix_ms()
+        )
 
     def share(self, region: RegionId) -> float:
         """Returns this node's fraction of the limit. A node with no known backlog counts as one extra shard."""

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 
 from dwd.base.errors import DwError, InvariantViolation
-from dwd.base.ids import CONTROL_GROUP, GroupId, stamp_of
+from dwd.base.ids import CONTROL_GROUP, GroupId, stamp_from_unix_ms
 from dwd.base.regions import Region
 from dwd.base.strong_buckets import Pact, PactState
 from dwd.meta.core.shard.strong.commands import GetPactChores, SweepPacts
@@ -94,7 +94,7 @@ class StrongReconciler:
         return False
 
     async def _count_unused_votes(self, pact: Pact, deadline: float) -> bool:
-        await self.unused.count(pact, deadline)
+        await self.unused.continue_count(pact, deadline)
         return False
 
     async def _remove_old_counts(self, _deadline: float) -> bool:
@@ -110,7 +110,7 @@ class StrongReconciler:
         return True
 
     async def _clean_up_shard(self, group: GroupId, deadline: float) -> bool:
-        query = GetPactChores(before=stamp_of(self._clock.unix_ms() - DRAFT_MS_MAX))
+        query = GetPactChores(before=stamp_from_unix_ms(self._clock.unix_ms() - DRAFT_MS_MAX))
         chores = await self._meta.read_nearby(group, query, deadline=deadline)
         if chores.sweep:
             await self._meta.shard(group, SweepPacts(), deadline=deadline)

@@ -88,7 +88,7 @@ class Switch:
             partial(bucket_config.close_config, bucket=pact.bucket, identity=pact.identity), deadline=deadline
         )
 
-    async def finish(self, bucket: str, *, patience_seconds: float, deadline: float) -> str:
+    async def finish_transition(self, bucket: str, *, patience_seconds: float, deadline: float) -> str:
         """Continues enabling or disabling a bucket's strong consistency, retrying for up to `patience_seconds`.
 
         Returns what still blocks the change, or an empty string once it is complete.
@@ -193,7 +193,7 @@ class Switch:
         obstacle = await check(federation, pact, self._quorums.new_deadline())
         if pact.state is PactState.OPENING and not obstacle:
             for holder in self._quorums.other_holders(pact):
-                await self._watermarks.advance(holder)
+                await self._watermarks.send_next(holder)
         return PactReadiness(obstacle=obstacle)
 
     async def _check_replicated(self, federation: Federation, pact: Pact, deadline: float) -> str:

@@ -56,7 +56,7 @@ class UnusedVotes:
             return None
         return PermissionDenied("meta.quota_exceeded", self._describe_count(pact), hint=_REMEDY)
 
-    def warnings(self) -> Iterator[str]:
+    def iter_warnings(self) -> Iterator[str]:
         """Yields a warning for each strong bucket that has reached half of its limit on deleted keys.
 
         For a bucket without a limit, the threshold is half of DEFAULT_ROWS.
@@ -65,7 +65,7 @@ class UnusedVotes:
             if 2 * self._read_row_count(pact) >= (self._limit(pact) or DEFAULT_ROWS):
                 yield f"{self._describe_count(pact)}: {_REMEDY}"
 
-    async def count(self, pact: Pact, deadline: float) -> None:
+    async def continue_count(self, pact: Pact, deadline: float) -> None:
         """Continues counting the bucket's deleted keys, reading at most one page from each shard.
 
         After a count has finished, the next call starts a new count unless the shards are known to be unchanged.
@@ -113,7 +113,7 @@ class UnusedVotes:
     def _limit(self, pact: Pact) -> int:
         """Returns the bucket's limit on deleted keys, or 0 if neither the setting nor a quota applies."""
         view = self._meta.view
-        if (limit := DELETED_KEYS_MAX.of(view.topology())) or (row := view.bucket(pact.bucket)) is None:
+        if (limit := DELETED_KEYS_MAX.effective_value(view.topology())) or (row := view.bucket(pact.bucket)) is None:
             return limit
         holders = ((Holder.BUCKET, row.name), (Holder.USER, row.owner))
         quotas = [find(*holder) for holder in holders for find in (view.quota, view.federal_quota)]

@@ -23,7 +23,7 @@ from dwd.meta.core.shard.commands import CompleteUpload, DeleteObject, DeleteSee
 from dwd.meta.core.shard.put import Draftable
 from dwd.meta.core.shard.strong.commands import DropDraft
 from dwd.meta.core.shard.strong.rows import Fate
-from dwd.objects.context import origin_for
+from dwd.objects.context import build_notification_origin
 from dwd.objects.regions_port import DRAFTED_FIELD, Change
 from dwd.regions.strong.core import decrees
 from dwd.regions.strong.core.decrees import Motion
@@ -54,7 +54,9 @@ class StrongWriter:
             once = replace(once, key=hashlib.sha256(once.key + pact.era.to_bytes(8)).digest())
         try:
             drafting = replace(command, era=pact.era, precondition=decrees.ANY)
-            receipt = await self._meta.keyed(drafting, once=once, origin=origin_for(self._meta, row), deadline=deadline)
+            receipt = await self._meta.keyed(
+                drafting, once=once, origin=build_notification_origin(self._meta, row), deadline=deadline
+            )
         except DwError as error:
             if earlier := extract_earlier_receipt(error):
                 existed = await self.resume(pact, row, key, earlier.version_id, condition, deadline=deadline)

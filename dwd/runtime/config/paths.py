@@ -60,7 +60,7 @@ class Paths:
         return self.identity / "restore.sealed"
 
     @property
-    def joining(self) -> Path:
+    def pending_join_file(self) -> Path:
         return self.identity / "joining.json"
 
     @property
@@ -76,7 +76,7 @@ class Paths:
         return self.identity / "slot"
 
     @property
-    def recovered(self) -> Path:
+    def identity_recovery_file(self) -> Path:
         return self.identity / "recovered.json"
 
     @property
@@ -112,11 +112,11 @@ class Paths:
         return self.data / "images"
 
     @property
-    def removed(self) -> Path:
+    def removal_marker(self) -> Path:
         return self.identity / "removed.json"
 
     @property
-    def owner(self) -> Path:
+    def data_marker(self) -> Path:
         return self.data / "node.json"
 
     @property

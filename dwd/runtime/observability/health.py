@@ -53,15 +53,15 @@ class Health:
         self._started: dict[str, Check] = {}
         self._ready: dict[str, Check] = {}
 
-    def add_live(self, name: str, check: Check) -> None:
+    def add_liveness_check(self, name: str, check: Check) -> None:
         """Adds a check to all three probes. Raises InvariantViolation if the name is taken."""
         self._add(self._live, name, check)
 
-    def add_started(self, name: str, check: Check) -> None:
+    def add_startup_check(self, name: str, check: Check) -> None:
         """Adds a check to the probes `started` and `ready`. Raises InvariantViolation when the name is taken."""
         self._add(self._started, name, check)
 
-    def add_ready(self, name: str, check: Check) -> None:
+    def add_readiness_check(self, name: str, check: Check) -> None:
         """Adds a check to the readiness probe. Raises InvariantViolation if the name is taken."""
         self._add(self._ready, name, check)
 

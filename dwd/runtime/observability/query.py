@@ -141,9 +141,10 @@ class Span:
     def __post_init__(self) -> None:
         if not (0 <= self.seconds <= SECONDS_MAX and 0 <= self.step_seconds <= SECONDS_MAX and self.end_unix_ms >= 0):
             raise _invalid_query_error("the time range is out of bounds", "the metrics history covers 400 days")
-        if self.points > POINTS_MAX:
+        if self.point_count > POINTS_MAX:
             raise _invalid_query_error(
-                f"the time range has {self.points:,} points", f"use a longer step: the limit is {POINTS_MAX:,} points"
+                f"the time range has {self.point_count:,} points",
+                f"use a longer step: the limit is {POINTS_MAX:,} points",
             )
 
     @property
@@ -158,13 +159,13 @@ class Span:
         return math.ceil(wanted / unit) * unit
 
     @property
-    def points(self) -> int:
+    def point_count(self) -> int:
         return self.seconds // self.step + 1
 
     def times_ms(self, now_unix_ms: int) -> tuple[int, ...]:
         """Returns the time of each point, the oldest first."""
         end, step_ms = self.end_unix_ms or now_unix_ms, self.step * 1000
-        return tuple(range(end - (self.points - 1) * step_ms, end + 1, step_ms))
+        return tuple(range(end - (self.point_count - 1) * step_ms, end + 1, step_ms))
 
 
 NOW = Span()

@@ -109,7 +109,7 @@ class _Process:
     sampler: Sampler | None = None
 
 
-def install(sampler: Sampler | None) -> None:
+def install_sampler(sampler: Sampler | None) -> None:
     """Switches tracing on for this process, or off with None."""
     _Process.sampler = sampler
 

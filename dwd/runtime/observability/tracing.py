@@ -123,7 +123,7 @@ def span(name: str, **attributes: Attribute) -> AbstractContextManager[Span | No
     return _OFF if parent is None else parent.start_child(name, **attributes) or _OFF
 
 
-def begin(name: str, **attributes: Attribute) -> Span | None:
+def begin_span(name: str, **attributes: Attribute) -> Span | None:
     """Starts a span for work that does not fit a `with` block. The caller must call `end` on it."""
     parent = _current.get()
     return None if parent is None else parent.start_child(name, **attributes)

@@ -17,7 +17,7 @@ from dwd.cluster.sharding.core.balancer import REST_WINDOWS, ShardBalancer, Situ
 from dwd.cluster.sharding.core.budget import ChangeBudget
 from dwd.cluster.sharding.core.decisions import Action, Decision
 from dwd.cluster.sharding.core.facts import Load, ShardFacts, combine_shard_reports
-from dwd.cluster.sharding.core.rules import rules_of
+from dwd.cluster.sharding.core.rules import read_sharding_rules
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Domain
 from dwd.meta.core.leaderships import Leading, LedGroup, plan_moves
@@ -83,7 +83,7 @@ def _steer(topology: Topology, shards: dict[GroupId, ShardFacts]) -> tuple[int, 
     """Run windows until nothing more is decided. Returns the moves, the minutes until the last of them, and the median
     seconds of processor in the windows that had one.
     """
-    steering, rules, ledger = ShardBalancer(), rules_of(topology), ChangeBudget()
+    steering, rules, ledger = ShardBalancer(), read_sharding_rules(topology), ChangeBudget()
     nodes = {row.name: row.node for row in topology.nodes}
     window, last, taken = 0, 0, list[float]()
     while window < last + CALM_WINDOWS:

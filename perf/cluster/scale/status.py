@@ -15,13 +15,13 @@ import grpc
 from rich.console import Console
 
 from dwctl.views import status_page
-from dwd.api.admin.rpc.status import add_answers, group_info, node_info
+from dwd.api.admin.rpc.status import group_info, merge_node_statuses, node_info
 from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex, NodeId, Term, hex_id
 from dwd.base.limits import MESSAGE_BYTES_MAX
 from dwd.base.units import GIB, MIB
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from dwd.raft.core.types import Configuration, Member, Role
-from dwd.raft.host.report import known_members
+from dwd.raft.host.report import list_members_to_report
 from dwd.raft.options import HostOptions
 from dwd.raft.status import GroupStatus, MemberStatus
 from perf.cluster.scale.fleet import Fleet
@@ -81,7 +81,7 @@ def _status(group: GroupId, members: Configuration, own: Member) -> GroupStatus:
             caught_up=leads,
             last_contact_seconds=0.1,
         )
-        for one in known_members(members, own.replica, in_tree=in_tree)
+        for one in list_members_to_report(members, own.replica, in_tree=in_tree)
     )
     return GroupStatus(
         group=group,
@@ -123,7 +123,7 @@ async def _ask_all(answers: Mapping[NodeId, bytes]) -> dict[NodeId, pb.NodeStatu
 
 def _put_together(fleet: Fleet, heard: dict[NodeId, pb.NodeStatusReply]) -> bytes:
     reply = pb.ClusterStatusReply(layout_epoch=1)
-    add_answers(reply, fleet.topology, (CONTROL_GROUP, *fleet.shards), heard, buckets=1)
+    merge_node_statuses(reply, fleet.topology, (CONTROL_GROUP, *fleet.shards), heard, buckets=1)
     assert reply.health == "healthy", reply.reasons[:3]
     return reply.SerializeToString()
 

@@ -21,7 +21,7 @@ from typing import Any
 from dwd.base.balance import Balancer, Strategy
 from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.errors import DeadlineExceeded, DwError, NotFound, Unavailable, VersionRefused
-from dwd.base.ids import BlockId, DeviceId, GroupId, LayoutEpoch, NodeId, Stamp, stamp_of
+from dwd.base.ids import BlockId, DeviceId, GroupId, LayoutEpoch, NodeId, Stamp, stamp_from_unix_ms
 from dwd.base.limits import ORPHAN_GRACE_SECONDS
 from dwd.blocks.devices.fragments import CopyKey, Fetched, HeldFragment, Purpose, PutFragment
 from dwd.blocks.devices.volumes.fragment import FragmentKey, decode_head
@@ -35,7 +35,7 @@ from dwd.blocks.placement.core.layout import LayoutDevice
 from dwd.blocks.placement.core.placement import plan_layout
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView
-from dwd.blocks.reader import BlockReader, locations
+from dwd.blocks.reader import BlockReader, locate_fragments
 from dwd.blocks.reports import Reports
 from dwd.blocks.store import encode_block
 from dwd.meta.core.migrations.commands import SetVersion
@@ -169,14 +169,14 @@ class World:
         return {owned.stored.block: owned.stored for owned in page.blocks}
 
     def check_row(self, row: StoredBlock) -> None:
-        for index, device in locations(self.topology(), row).items():
+        for index, device in locate_fragments(self.topology(), row).items():
             key = FragmentKey(row.block, index)
             if key not in self.shelves[device].held and (device, key) not in self.destroyed:
                 raise LawBroken(f"row names fragment {index} of {row.block.hex()} on {device}, which does not hold it")
 
     def removing(self, device: DeviceId, key: FragmentKey) -> None:
         row = self.rows.get(key.block)
-        if row is not None and locations(self.topology(), row).get(key.index) == device:
+        if row is not None and locate_fragments(self.topology(), row).get(key.index) == device:
             raise LawBroken(
                 f"fragment {key.index} of {key.block.hex()} is deleted from {device}, where its row names it"
             )
@@ -188,7 +188,7 @@ class World:
 
     async def _put(self, key: str) -> None:
         layout = self.shared.layouts[-1]
-        block = BlockId(stamp_of(self.clock.unix_ms()).to_bytes(8) + self.random.randbytes(8))
+        block = BlockId(stamp_from_unix_ms(self.clock.unix_ms()).to_bytes(8) + self.random.randbytes(8))
         owner = Owner(bucket="b", key=key)
         encoded = encode_block(block, parse_scheme(PROFILE), DATA, layout, owner)
         fragments = self.fragments()
@@ -345,7 +345,7 @@ class World:
             for device, shelf in self.shelves.items()
             for key in shelf.held
             if self.rows.get(key.block) is None
-            or locations(self.topology(), self.rows[key.block]).get(key.index) != device
+            or locate_fragments(self.topology(), self.rows[key.block]).get(key.index) != device
         ]
 
     async def close(self) -> None:

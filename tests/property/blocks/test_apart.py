@@ -22,7 +22,7 @@ from dwd.blocks.placement.core.choice import describe_shortfall, list_equivalent
 from dwd.blocks.placement.core.domains import domains_of
 from dwd.blocks.placement.core.profiles import Profile, parse_profile, parse_scheme
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView
-from dwd.blocks.reader import locations
+from dwd.blocks.reader import locate_fragments
 from dwd.blocks.store import ErasureBlockStore
 from dwd.runtime.clock import SystemClock
 from tests.support.fakes.memory_blocks import MemoryTopology, NodeTopology, SeededRng
@@ -149,7 +149,7 @@ def check_stored(
     topology: MemoryTopology, devices: Devices, stored: StoredBlock, promised: int, *, allow_fallback: bool
 ) -> None:
     scheme = parse_scheme(stored.profile)
-    places = locations(NodeTopology(topology, NodeId(1)), stored)
+    places = locate_fragments(NodeTopology(topology, NodeId(1)), stored)
     assert len(set(places.values())) == len(places) == scheme.fragments - len(stored.missing), "one fragment a device"
     assert {(device, bytes(stored.block), index) for index, device in places.items()} <= devices.held
     survived = scheme.parity - len(stored.missing)

@@ -17,7 +17,7 @@ from dwd.blocks.healing.batch import update_rows
 from dwd.blocks.healing.orphans import OrphanWorker
 from dwd.blocks.healing.repair import Repairer
 from dwd.blocks.placement.topology import DeviceHealth
-from dwd.blocks.reader import locations
+from dwd.blocks.reader import locate_fragments
 from dwd.meta.core.shard.commands import UpdateBlock
 from dwd.meta.core.shard.queries import GcPage
 from tests.property.blocks.heal_world import GRACE, KEYS, LawBroken, World
@@ -178,7 +178,7 @@ def _told(world: World, row: Any) -> Any:
     """As a scrub would: what is not sound is named missing first."""
     bad = [
         index
-        for index, device in locations(world.topology(), row).items()
+        for index, device in locate_fragments(world.topology(), row).items()
         if (copy := world.shelves[device].held.get(FragmentKey(row.block, index))) is None or not copy.sound
     ]
     if not bad:

@@ -54,7 +54,7 @@ def read(block: PackedBlock, data: bytes, start: int, end: int) -> tuple[bytes, 
     if span is not None:
         table = block.read_table(data[slice(*span)])
         fetched = span[1] - span[0]
-    first, last = block.span(start, end, table)
+    first, last = block.stored_range(start, end, table)
     return bytes(block.unpack(data[first:last], start, end, table)), fetched + last - first
 
 

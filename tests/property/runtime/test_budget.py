@@ -64,7 +64,7 @@ class Model:
         used = sum(asked.size for asked in self.holding)
         assert self.budget.used == used
         assert self.budget.lent == sum(asked.size for asked in self.lent) <= LIMIT
-        assert self.budget.waiting == len(self.waiting)
+        assert self.budget.waiter_count == len(self.waiting)
         assert used <= LIMIT or len(self.holding) == 1
         for line in NAMES:
             mine = [asked.size for asked in self.holding if asked.line == line]
@@ -130,7 +130,7 @@ async def run(steps: list[tuple[str, object, int]]) -> None:
             for asked in model.holding:
                 asked.task.result().release()
             model.holding.clear()
-    assert (budget.used, budget.lent, budget.waiting) == (0, 0, 0)
+    assert (budget.used, budget.lent, budget.waiter_count) == (0, 0, 0)
 
 
 async def step(model: Model, what: str, first: int, second: int) -> None:
@@ -139,7 +139,7 @@ async def step(model: Model, what: str, first: int, second: int) -> None:
     elif what == "lend" and model.holding:
         asked = model.holding[first % len(model.holding)]
         before = model.budget.lent
-        asked.task.result().lend()
+        asked.task.result().lend_to_others()
         if before + asked.size <= LIMIT:
             model.holding.remove(asked)
             model.lent.append(asked)

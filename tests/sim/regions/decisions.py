@@ -8,7 +8,7 @@ from dwd.base.errors import Unavailable
 from dwd.meta.core.shard.replication.conflict_commands import ConflictsPage
 from dwd.regions.conflicts import inbox
 from dwd.regions.conflicts.resolution import OpenConflict
-from dwd.regions.conflicts.strategies import plan_for
+from dwd.regions.conflicts.strategies import plan_resolution
 from tests.sim.regions.site import BLOCK_BYTES, Site
 from tests.support.fakes.virtual_time import SeededRng
 
@@ -27,7 +27,7 @@ async def undecided(site: Site) -> str:
     """Returns what a strategy has still to do there, or nothing."""
     charter = (await site.parts.paxos.read_federation(deadline=site.soon())).charter
     for case in await open_cases(site):
-        plan = plan_for(case.record, site.meta.view.replication(case.row.name), charter, case.row.versioning)
+        plan = plan_resolution(case.record, site.meta.view.replication(case.row.name), charter, case.row.versioning)
         if case.record.is_early or (plan.keep is not None and plan.due_unix_ms < site.clock.unix_ms()):
             return f"a loser of {case.row.name}/{case.record.key} still {plan.words} in {site.name}"
     return ""

@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from dwd.base.errors import Busy, Conflict, NotFound, Unavailable
-from dwd.base.ids import stamp_of
+from dwd.base.ids import stamp_from_unix_ms
 from dwd.base.regions import RegionState
 from dwd.base.replication import REPLICATION
 from dwd.meta.core.control.replication.commands import SumAccounts
@@ -46,7 +46,7 @@ async def settle(sites: Sequence[Site]) -> str:
 
 async def collect_garbage(site: Site) -> None:
     """Gives up what was staged and never used, and takes apart what was deleted."""
-    later = stamp_of(site.clock.unix_ms() + PARKED_MS)
+    later = stamp_from_unix_ms(site.clock.unix_ms() + PARKED_MS)
     for group in site.shards:
         for command in (ExpireAbandoned(lists_before=later, uploads_before=later, limit=1_000), Drain(limit=1_000)):
             while (await site.meta.shard(group, command, deadline=site.soon())).more:

@@ -17,7 +17,7 @@ from typing import Any, cast
 
 from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.errors import DeadlineExceeded
-from dwd.base.ids import CONTROL_GROUP, BlockId, ClusterId, GroupId, LogIndex, NodeId, Stamp, Term, stamp_of
+from dwd.base.ids import CONTROL_GROUP, BlockId, ClusterId, GroupId, LogIndex, NodeId, Stamp, Term, stamp_from_unix_ms
 from dwd.base.policy import Policy
 from dwd.base.regions import Region
 from dwd.meta.client import MetaClient
@@ -76,7 +76,7 @@ class Shelf(FakeBlockStore):
 
     async def write(self, data: Buffer, *, policy: Policy, owner: Owner, deadline: float) -> StoredBlock:
         stored = await super().write(data, policy=policy, owner=owner, deadline=deadline)
-        block = BlockId(stamp_of(self._clock.unix_ms()).to_bytes(8) + stored.block[8:])
+        block = BlockId(stamp_from_unix_ms(self._clock.unix_ms()).to_bytes(8) + stored.block[8:])
         self.held[block] = self.held.pop(stored.block)
         return replace(stored, block=block)
 
@@ -264,7 +264,7 @@ class _SoloHost:
 
     def apply(self, group: GroupId, payload: bytes) -> Applied:
         site = self._site
-        site.stamp = max(site.stamp + 1, stamp_of(site.clock.unix_ms()))
+        site.stamp = max(site.stamp + 1, stamp_from_unix_ms(site.clock.unix_ms()))
         index = LogIndex(self.applied(group) + 1)
         entry = Entry(index=index, term=Term(1), kind=EntryKind.COMMAND, stamp=Stamp(site.stamp), payload=payload)
         command = decode_envelope(payload).command

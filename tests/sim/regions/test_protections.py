@@ -52,7 +52,7 @@ class Operators:
         await site.objects.delete_bucket(USER, bucket, deadline=site.soon())
 
     async def label(self, site: Site, bucket: str) -> None:
-        await Classifier(site.context).label(bucket, Selector(), pick(self._rng, [DataClass.PHI, None]), lower=True)
+        await Classifier(site.context).set_label(bucket, Selector(), pick(self._rng, [DataClass.PHI, None]), lower=True)
 
     async def place(self, site: Site, bucket: str) -> None:
         bucket = pick(self._rng, [bucket, ""])
@@ -69,7 +69,7 @@ class Operators:
     async def end(self, site: Site, _bucket: str) -> None:
         if known := sorted(await protections_of(site)):
             self.ending.add(name := pick(self._rng, known))
-            await (self._switch(site, name, "") if "." in name else Classifier(site.context).release(name))
+            await (self._switch(site, name, "") if "." in name else Classifier(site.context).release_hold(name))
             self.ended.add(name)
 
     async def _switch(self, site: Site, key: str, value: str) -> None:
@@ -95,7 +95,7 @@ async def live(wan: Wan, root: Path) -> None:
             await site.parts.paxos.learn(charter, deadline=site.soon())
         for bucket in BUCKETS:
             await operators.create(sites[0], bucket)
-            await Classifier(sites[0].context).label(bucket, Selector(), DataClass.PHI, lower=False)
+            await Classifier(sites[0].context).set_label(bucket, Selector(), DataClass.PHI, lower=False)
         nemesis, clients = Nemesis(wan, sites), Clients(wan.rng, History(wan.report), narrow=False)
         verbs = [operators.create, operators.delete, operators.label, operators.place, operators.enable, operators.end]
         for _ in range(STEPS):

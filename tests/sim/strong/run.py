@@ -249,7 +249,9 @@ class _World:
     async def _finish(self) -> None:
         first = self._sites[0]
         deadline = first.soon() + PATIENCE_SECONDS
-        if left := await first.parts.strong.finish(BUCKET, patience_seconds=PATIENCE_SECONDS, deadline=deadline):
+        if left := await first.parts.strong.finish_transition(
+            BUCKET, patience_seconds=PATIENCE_SECONDS, deadline=deadline
+        ):
             self._report.fail("progress", left)
 
     async def _relearned(self) -> None:

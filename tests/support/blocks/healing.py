@@ -116,7 +116,7 @@ class Heal:
     async def whole(self) -> bool:
         rows = list(self.catalogue.rows.values())
         states = await self.recounting.fetch_block_states(rows, verify=True, deadline=self.cluster.soon)
-        return all(state.redundant for state in states)
+        return all(state.is_fully_redundant for state in states)
 
     async def fragments(self) -> int:
         """On all devices."""

@@ -19,7 +19,7 @@ import typer
 
 from dwctl.client import AdminClient
 from dwctl.cmdline import tree
-from dwctl.files import write_whole
+from dwctl.files import write_atomically
 from dwctl.main import command_tree
 from dwd.base.help_pages import build_help_page
 from dwd.base.ids import ClusterId
@@ -78,7 +78,7 @@ def staged(folder: Path) -> Iterator[None]:
     authority = create_authority(ClusterId("ab" * 16), clock=SystemClock())
     papers = authority.issue_operator("ann", clock=SystemClock())
     for name, content in (("a.pem", authority.certificate), ("o.pem", papers.certificate), ("o.key", papers.key)):
-        write_whole(folder / name, content.decode(), mode=0o600)
+        write_atomically(folder / name, content.decode(), mode=0o600)
     (folder / "file").write_text("content\n")
     (folder / "cluster.yaml").write_text("buckets: {photos: {}}\n")
     archive(folder / "iam.zip", IAM)

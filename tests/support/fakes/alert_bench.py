@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 import pytest
 
 from dwd.base.ids import NodeId
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 from dwd.features.alerting.engine.core import states
 from dwd.features.alerting.engine.core.engine_state import Draft, EngineState
 from dwd.features.alerting.engine.core.values import Alert, State
@@ -50,7 +50,7 @@ class Bench:
         nobody: Any = None
         history = ClusterHistory(self.local, node=NodeId(1), names=lambda: {NodeId(1): "n1"}, calls=nobody, clock=clock)
         self._evaluator, self._stored = Evaluator(history, clock), EngineState()
-        finish(self.local.sampler.sample_all())
+        run_to_completion(self.local.sampler.sample_all())
 
     def report(self, source: Callable[[], Values]) -> None:
         """Feeds the gauges from one of the functions of `dwd.features.alerting.signals`."""
@@ -100,7 +100,7 @@ class Bench:
     async def _round(self, rules: Iterable[str]) -> None:
         draft = Draft(self._stored, self.clock.unix_ms())
         for result in await self._evaluator.evaluate([RULE[name] for name in rules]):
-            finish(states.update_states(draft, result, self._open([result.rule.name])))
+            run_to_completion(states.update_states(draft, result, self._open([result.rule.name])))
         self._stored = draft.stored()
 
     def _open(self, rules: Iterable[str]) -> list[Alert]:

@@ -56,7 +56,7 @@ class AuditNode:
         self.founder = Bootstrapper(node=node.id, meta=meta, host=self, ring=ring, clock=CLOCK)
         replicas = Replicas(node=node.id, meta=meta, local=local, peers=node.peers, suspect=self._suspect, clock=CLOCK)
         self.keys = Keys(meta=meta, ring=ring, clock=CLOCK)
-        parts = AuditContext.of(self.recorder, self.founder, self.keys, replicas, meta, self.clock)
+        parts = AuditContext.build(self.recorder, self.founder, self.keys, replicas, meta, self.clock)
         self.reader, self.root_signer = parts.reader, parts.root_signer
 
     async def bootstrap(self, group: GroupId, _configuration: Configuration, /) -> None:

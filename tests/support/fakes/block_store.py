@@ -9,7 +9,7 @@ from dataclasses import replace
 from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt, Unavailable
-from dwd.base.ids import BlockId, LayoutEpoch, stamp_of
+from dwd.base.ids import BlockId, LayoutEpoch, stamp_from_unix_ms
 from dwd.base.policy import AUTO, Policy
 from dwd.blocks.placement.core.profiles import parse_profile
 from dwd.runtime.clock import SystemClock
@@ -38,7 +38,7 @@ class FakeBlockStore:
         await (self.gate.wait() if self.gate is not None else asyncio.sleep(0))
         if number == self.fail_at:
             raise Unavailable("test.write_failed", "no device takes it")
-        block = BlockId(stamp_of(SystemClock().unix_ms()).to_bytes(8) + number.to_bytes(8))
+        block = BlockId(stamp_from_unix_ms(SystemClock().unix_ms()).to_bytes(8) + number.to_bytes(8))
         self.held[block] = bytes(data)
         self.policies.append(policy)
         return StoredBlock(

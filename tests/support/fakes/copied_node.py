@@ -21,7 +21,7 @@ from dwd.meta.store.databases import Databases, list_stored_groups
 from dwd.node.config.load import load
 from dwd.node.context import load_context
 from dwd.node.data_dir.paths import paths_of
-from dwd.node.metadata_copy.fencing import supersede_if_fenced
+from dwd.node.metadata_copy.fencing import discard_copies_if_fenced
 from dwd.node.metadata_copy.manifest import Manifest, read_manifest
 from dwd.node.metadata_copy.restore import Restored, restore_metadata
 from dwd.node.metadata_copy.search import require_not_behind, require_nothing_to_restore
@@ -77,7 +77,7 @@ class CopiedNode:
         self.id, self.epochs = context.identity.node_id, context.epochs
         async with AsyncExitStack() as stack:
             stack.callback(context.claim.release)
-            stack.callback(supersede_if_fenced, context)
+            stack.callback(discard_copies_if_fenced, context)
             options = RaftLogOptions(segment_bytes=16 << 20, batch_bytes=1 << 20, cache_bytes=0)
             log = await RaftLog.open(
                 files=FILES, directory=self.paths.log, rng=RNG, on_fatal=failures.append, options=options

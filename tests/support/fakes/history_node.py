@@ -8,7 +8,7 @@ from itertools import count
 from pathlib import Path
 from typing import Any, TypeVar
 
-from dwd.base.work import Work, finish
+from dwd.base.work import Work, run_to_completion
 from dwd.features.metrics.archive import BYTES_MAX, Archive
 from dwd.features.metrics.evaluation import merge
 from dwd.features.metrics.local import STEP, LocalHistory
@@ -62,7 +62,7 @@ class HistoryNode:
 
     async def ask(self, query: Query, span: Span = NOW) -> tuple[Series, ...]:
         told = await self.local.evaluate_partials("n1", [query], span, self.clock.unix_ms(), self.clock.monotonic() + 5)
-        return finish(merge(query, told))
+        return run_to_completion(merge(query, told))
 
     async def values(self, query: Query, span: Span = NOW) -> list[float | None]:
         found = await self.ask(query, span)
@@ -95,4 +95,4 @@ class HistoryNode:
 
 
 async def _at_once(work: Work[T]) -> T:
-    return finish(work)
+    return run_to_completion(work)

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from dwd.base.errors import DwError, Unauthenticated
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 from dwd.features.intrusion.core.analyzer import Analyzer
 from dwd.features.intrusion.core.detections import Detection, Round
 from dwd.features.intrusion.core.directory import Credential, KnownNetworks
@@ -89,7 +89,7 @@ class Watched:
         round_ = Round(
             now_ms=now_ms, policy=self._policy, directory=self, lockouts=self.lockouts, allowances=self.allowances
         )
-        finish(self.judge.analyze(round_, [self.intrusion.activity.drain_report()]))
+        run_to_completion(self.judge.analyze(round_, [self.intrusion.activity.drain_report()]))
         self.networks |= round_.learnt
         self.writes += len(round_.learnt) + len(self.lockouts.changes)
         self.lockouts.changes.clear()

@@ -16,7 +16,7 @@ from typing import Any
 import apsw
 
 from dwd.base.errors import DwError, Unavailable
-from dwd.base.ids import CONTROL_GROUP, ClusterId, GroupId, JobId, LogIndex, NodeId, Stamp, stamp_of
+from dwd.base.ids import CONTROL_GROUP, ClusterId, GroupId, JobId, LogIndex, NodeId, Stamp, stamp_from_unix_ms
 from dwd.meta.core.apply import Command, ControlCommands, Engine, Envelope, RegisterSession, ShardCommands
 from dwd.meta.core.control import read
 from dwd.meta.core.control.commands import AddNode, CreateJob, FinishJob, ReportJob, SetNodeLiveness
@@ -88,7 +88,7 @@ class MemoryMachine:
             command=command,
             fence=fence,
         )
-        at = At(index=LogIndex(self._index), stamp=Stamp(stamp_of(unix_ms) + self._index % 1000))
+        at = At(index=LogIndex(self._index), stamp=Stamp(stamp_from_unix_ms(unix_ms) + self._index % 1000))
         outcome = self._engine.apply(envelope, at)
         self._engine.flush()
         if isinstance(outcome, DwError):

@@ -15,7 +15,7 @@ from dwd.base.formats.audit.events import AuditEvent, encode_event
 from dwd.base.formats.audit.merkle import Tree
 from dwd.base.formats.audit.records import GENESIS, Record, build_chained_record
 from dwd.base.formats.audit.roots import Root
-from dwd.base.ids import ClusterId, NodeId, stamp_of
+from dwd.base.ids import ClusterId, NodeId, stamp_from_unix_ms
 from dwd.features.audit.recording.core.queries import FormerKey, Head, Page, Query
 from tests.support.fakes.manual_clock import ManualClock
 
@@ -46,7 +46,7 @@ class MemoryAuditLog:
         self._spool.append(act if isinstance(act, bytes) else encode_event(act))
         while self.quorum and self._spool:
             previous = self.records[-1].hash if self.records else GENESIS
-            stamp = stamp_of(self._clock.unix_ms())
+            stamp = stamp_from_unix_ms(self._clock.unix_ms())
             self.records.append(
                 build_chained_record(len(self.records) + 1, stamp, NodeId(1), previous, self._spool.pop(0))
             )
@@ -75,7 +75,7 @@ class MemoryAuditLog:
         return tuple(self.records[first - 1 : first - 1 + limit])
 
     async def query(self, query: Query, *, cursor: int = 0, limit: int = 1000) -> Page:
-        found = [record for record in self.records[self._first - 1 :] if query.selects(record.act)]
+        found = [record for record in self.records[self._first - 1 :] if query.matches(record.act)]
         if query.newest_first:
             found = [record for record in reversed(found) if not cursor or record.sequence <= cursor]
         else:

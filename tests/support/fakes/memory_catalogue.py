@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 
-from dwd.base.blocks import Owner, StoredBlock, placement_of
+from dwd.base.blocks import Owner, StoredBlock, get_placement_bits
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, NotFound
 from dwd.base.ids import BlockId, GroupId, LayoutEpoch, LogIndex, Stamp
@@ -49,8 +49,8 @@ class MemoryCatalogue:
     async def block_page(
         self, group: GroupId, *, first: int, last: int, after: BlockId, limit: int, deadline: float
     ) -> BlockPageAnswer:
-        start = (placement_of(after), after) if after else (-1, after)
-        keys = sorted((placement_of(b), b) for b in self.rows if first <= placement_of(b) <= last)
+        start = (get_placement_bits(after), after) if after else (-1, after)
+        keys = sorted((get_placement_bits(b), b) for b in self.rows if first <= get_placement_bits(b) <= last)
         return self._page([b for bits, b in keys if (bits, b) > start], limit)
 
     async def find(self, group: GroupId, blocks: tuple[BlockId, ...], *, deadline: float) -> BlockPageAnswer:

@@ -6,7 +6,7 @@ from bisect import bisect_left
 from collections.abc import Sequence
 
 from dwd.base.clock import Clock
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 from dwd.features.metrics.columns import COUNT, MEAN, SUM, Chunk, bucket_parts
 from dwd.features.metrics.evaluation import Evaluation, Partial, merge
 from dwd.runtime.observability.metrics import SECONDS_BOUNDS
@@ -59,7 +59,7 @@ class MemoryHistory:
     async def ask(self, queries: tuple[Query, ...], span: Span, deadline: float) -> Answer:
         self.asked.append((queries, span))
         times_ms = span.times_ms(self._clock.unix_ms())
-        results = tuple(finish(merge(query, self._read(query, span, times_ms))) for query in queries)
+        results = tuple(run_to_completion(merge(query, self._read(query, span, times_ms))) for query in queries)
         return Answer(times_ms=times_ms, results=results, unreachable=tuple(sorted(self.unreachable)))
 
     def _read(self, query: Query, span: Span, times_ms: tuple[int, ...]) -> list[Partial]:
@@ -74,11 +74,11 @@ class MemoryHistory:
                 standing = Chunk(start=ends[0] - STEP, step=STEP)
                 values = self._standing.get((query.metric, node), {})
                 standing.put(standing.start, {labels: {MEAN: value} for labels, value in values.items()})
-                finish(evaluation.add_chunk(standing))
+                run_to_completion(evaluation.add_chunk(standing))
             else:
                 for start in sorted(chunks):
-                    finish(evaluation.add_chunk(chunks[start]))
-            found.append(finish(evaluation.build_partial()))
+                    run_to_completion(evaluation.add_chunk(chunks[start]))
+            found.append(run_to_completion(evaluation.build_partial()))
         return found
 
     def _put(self, metric: str, node: str, ago: float, labels: dict[str, str], parts: dict[str, float]) -> None:

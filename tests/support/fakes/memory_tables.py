@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 from dwd.features.sql.core.pages import Cell, Row, encode_page
-from dwd.features.sql.core.ranges import Ranges, time_value
+from dwd.features.sql.core.ranges import Ranges, encode_time_bound
 from dwd.features.sql.core.scans import Scan, decode_scan
 from dwd.features.sql.tables.system_tables import all_tables
 
@@ -27,7 +27,7 @@ class MemoryTables:
         ]
         for start in range(0, len(rows), self.page_rows):
             self.pages_given += 1
-            yield finish(encode_page(rows[start : start + self.page_rows], scan.columns))
+            yield run_to_completion(encode_page(rows[start : start + self.page_rows], scan.columns))
 
     async def scan(self, request: bytes) -> AsyncIterator[bytes]:
         for page in self.pages(request):
@@ -35,5 +35,5 @@ class MemoryTables:
 
 
 def _holds(ranges: Ranges, cell: Cell) -> bool:
-    value = time_value(cell) if isinstance(cell, int) else cell.encode() if isinstance(cell, str) else None
+    value = encode_time_bound(cell) if isinstance(cell, int) else cell.encode() if isinstance(cell, str) else None
     return value is not None and any(first <= value < end for first, end in ranges)

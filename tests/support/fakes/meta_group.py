@@ -11,7 +11,7 @@ import apsw
 
 from dwd.base.blocks import StoredBlock
 from dwd.base.errors import DwError
-from dwd.base.ids import BlockId, ClusterId, GroupId, LayoutEpoch, LogIndex, ShardEpoch, Stamp, Term, stamp_of
+from dwd.base.ids import BlockId, ClusterId, GroupId, LayoutEpoch, LogIndex, ShardEpoch, Stamp, Term, stamp_from_unix_ms
 from dwd.meta.codec import encode_envelope
 from dwd.meta.core.apply import Command, Envelope, RegisterSession
 from dwd.meta.core.control.rows import ShardRange
@@ -37,7 +37,7 @@ ONE_SHARD = ShardMap(epoch=ShardEpoch(1), ranges=(ShardRange(start=b"", group=SH
 
 def block(number: int, length: int = 100, *, ms: int = EPOCH_MS, **more: Any) -> StoredBlock:
     """A block whose id says `number`."""
-    identity = BlockId(stamp_of(ms).to_bytes(8) + number.to_bytes(8))
+    identity = BlockId(stamp_from_unix_ms(ms).to_bytes(8) + number.to_bytes(8))
     return StoredBlock(
         block=identity, profile="rs-4-2", length=length, crc32c=number, layout_epoch=LayoutEpoch(1), **more
     )
@@ -94,7 +94,7 @@ class Group:
             index=index,
             term=Term(1),
             kind=EntryKind.COMMAND,
-            stamp=Stamp(stamp_of(self.now_ms) + index),
+            stamp=Stamp(stamp_from_unix_ms(self.now_ms) + index),
             payload=encode_envelope(envelope),
         )
 

@@ -12,7 +12,7 @@ from unittest.mock import patch
 
 from dwd.api.admin.context import RegionContext
 from dwd.base.errors import NotFound
-from dwd.base.ids import ClusterId, RegionId, stamp_of
+from dwd.base.ids import ClusterId, RegionId, stamp_from_unix_ms
 from dwd.base.regions import FederationConfig, Region
 from dwd.base.units import DAY_MS
 from dwd.meta.client import MetaClient
@@ -95,7 +95,7 @@ class Site:
 
     async def collect_tombstones(self) -> int:
         """Treats the tombstones that all regions have as old, and returns how many there were."""
-        command = CollectTombstones(bucket=BUCKET, before=stamp_of(CLOCK.unix_ms() + DAY_MS))
+        command = CollectTombstones(bucket=BUCKET, before=stamp_from_unix_ms(CLOCK.unix_ms() + DAY_MS))
         return (await self.meta.shard(SHARD, command, deadline=soon())).count
 
     async def shares_all(self) -> bool:

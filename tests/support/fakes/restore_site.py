@@ -18,7 +18,7 @@ from dwd.features.backup.context import DrContext
 from dwd.features.backup.repository.identities import new_identity
 from dwd.features.backup.repository.repository import create_repository
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
-from dwd.features.backup.restore.history import Proof, record_of
+from dwd.features.backup.restore.history import Proof, read_restore_record
 from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.core.shard.queries import ListVersions
 from dwd.meta.core.shard.restore.commands import PlaceVersions, StageSaved
@@ -96,7 +96,7 @@ class Site:
     async def proof(self, job: JobId) -> Proof:
         row = await self.node.ended(job)
         assert row.state is JobState.DONE, row.error
-        proof = (await record_of(self.parts, job)).proof
+        proof = (await read_restore_record(self.parts, job)).proof
         assert proof
         return proof
 

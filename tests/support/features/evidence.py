@@ -11,10 +11,10 @@ from dwd.base.formats.compliance import CheckId, Framework, State
 from dwd.base.formats.evidence_packages import TRAIL
 from dwd.base.units import DAY_MS
 from dwd.features.compliance.enforcement.core.history import CheckStatus, StatePeriod
-from dwd.features.compliance.reports.core.assessment import assessment_of, report_of
+from dwd.features.compliance.reports.core.assessment import build_assessment, build_period_report
 from dwd.features.compliance.reports.core.report import Origin, Period, Report, Sample
 from dwd.features.compliance.reports.library import load_control_library
-from dwd.features.compliance.reports.package_writer import Member, member_of, stream_zip_package
+from dwd.features.compliance.reports.package_writer import Member, member_from_bytes, stream_zip_package
 
 GOLDEN = Path(__file__).parents[2] / "unit/features/audit/retention/testdata"
 KEY = Ed25519PrivateKey.from_private_bytes(bytes(32))
@@ -33,7 +33,7 @@ def pieces(members: Iterable[Member], key: Ed25519PrivateKey = KEY) -> AsyncGene
 
 
 async def package(key: Ed25519PrivateKey = KEY) -> bytes:
-    return b"".join([piece async for piece in pieces([member_of(*pair) for pair in FILES.items()], key)])
+    return b"".join([piece async for piece in pieces([member_from_bytes(*pair) for pair in FILES.items()], key)])
 
 
 START = 20_000 * DAY_MS
@@ -52,8 +52,8 @@ def made(
     standings: Sequence[CheckStatus] = (),
 ) -> Report:
     """Every check that is not named was enforced throughout."""
-    now = assessment_of(load_control_library(), framework, text, standings)
+    now = build_assessment(load_control_library(), framework, text, standings)
     history = {**dict.fromkeys(CheckId, (days(0, 100),)), **spans}
     samples = {one.name: (Sample(unix_ms=START, text=text),) for one in now.evidence}
     origin = Origin(cluster="c0ffee", version="1", by=text, made_unix_ms=PERIOD.to_unix_ms)
-    return report_of(now, history, samples, period=PERIOD, origin=origin)
+    return build_period_report(now, history, samples, period=PERIOD, origin=origin)

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from dwd.base.errors import DwError, OutcomeUnknown, Unavailable
-from dwd.base.ids import Stamp, stamp_of
+from dwd.base.ids import Stamp, stamp_from_unix_ms
 from dwd.meta.client import MetaClient
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import Drain, ExpireAbandoned
@@ -38,7 +38,7 @@ def failing(monkeypatch: pytest.MonkeyPatch, command: type[Any], error: DwError,
     return seen
 
 
-FAR = stamp_of(1 << 45)
+FAR = stamp_from_unix_ms(1 << 45)
 
 
 class Harm(Enum):

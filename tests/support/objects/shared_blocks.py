@@ -11,7 +11,7 @@ from typing import Any
 from unittest.mock import patch
 
 from dwd.base.blocks import StoredBlock
-from dwd.base.ids import BlockId, stamp_of
+from dwd.base.ids import BlockId, stamp_from_unix_ms
 from dwd.meta.core.shard.commands import ReplaceBlock
 from dwd.meta.core.shard.queries import BlockPage
 from dwd.objects.core.ranges import RangeRequest
@@ -71,7 +71,7 @@ async def rows(node: ObjectNode) -> list[StoredBlock]:
 async def move(node: ObjectNode, old: StoredBlock) -> None:
     """Under a new id; the old bytes are collected at once."""
     (group,) = node.meta.holders("bkt")
-    block = BlockId(stamp_of(CLOCK.unix_ms()).to_bytes(8) + b"moved!" + old.block[-2:])
+    block = BlockId(stamp_from_unix_ms(CLOCK.unix_ms()).to_bytes(8) + b"moved!" + old.block[-2:])
     node.shelf.held[block] = node.shelf.held.pop(old.block)
     await node.meta.shard(group, ReplaceBlock(old=old, new=replace(old, block=block)), deadline=soon())
 

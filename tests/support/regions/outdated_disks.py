@@ -81,4 +81,4 @@ async def caught_up(site: Site) -> None:
 
 async def make_strong(site: Site, settings: Replication | None = None) -> None:
     await site.parts.strong.turn_on(BUCKET, settings or Replication(), deadline=site.soon())
-    assert not await site.parts.strong.finish(BUCKET, patience_seconds=10, deadline=site.soon())
+    assert not await site.parts.strong.finish_transition(BUCKET, patience_seconds=10, deadline=site.soon())

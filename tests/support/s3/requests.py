@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from dwd.base.errors import DwError
-from dwd.base.work import Work, finish
+from dwd.base.work import Work, run_to_completion
 from dwd.objects.encryption import Encryption, EncryptionMode
 from tests.support.fakes.gateway import Answer, Gateway
 from tests.unit.api.s3.documents import text
@@ -38,7 +38,7 @@ def named(name: str) -> Encryption:
 
 
 def read(how: Callable[[bytes], Work[Any]], data: bytes) -> Any:
-    return finish(how(data))
+    return run_to_completion(how(data))
 
 
 def code_of(call: Any, *arguments: Any) -> str:

@@ -36,7 +36,7 @@ def test_isal_is_chosen_only_when_it_is_right_and_faster(monkeypatch, case):
     monkeypatch.setattr(checksum, "install", installed.append)
     monkeypatch.setattr(isal_library, "load_crc32c", lambda: routine)
     monkeypatch.setattr(isal_library, "_measure", lambda timed, *_: (timed is routine) == (case == "slower"))
-    isal_library.choose_crc32c()
+    isal_library.install_fastest_crc32c()
     assert installed == ([routine] if case == "faster" else [])
 
 

@@ -28,8 +28,8 @@ def test_text_is_no_number_when_anything_but_digits_is_in_it(text: str) -> None:
 
 
 def test_settings_and_addresses_do_not_stumble_when_a_number_is_long() -> None:
-    assert PACE.of(Texts({PACE.name: HUGE})) is None
-    assert EXPOSURE_MINUTES.of(Texts({EXPOSURE_MINUTES.name: HUGE})) == EXPOSURE_MINUTES.default
+    assert PACE.effective_value(Texts({PACE.name: HUGE})) is None
+    assert EXPOSURE_MINUTES.effective_value(Texts({EXPOSURE_MINUTES.name: HUGE})) == EXPOSURE_MINUTES.default
     assert Address.parse("h:000000007400").port == 7_400
     with pytest.raises(ValueError, match="65535"):
         Address.parse(f"h:{HUGE}")

@@ -16,7 +16,7 @@ from packaging.requirements import Requirement
 from packaging.version import Version
 
 from dwd.base import requirements
-from dwd.base.requirements import dependency_faults, interpreter_faults
+from dwd.base.requirements import find_dependency_faults, find_interpreter_faults
 
 ROOT = Path(__file__).parents[3]
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
@@ -47,7 +47,7 @@ def test_version_is_judged_by_both_bounds(tmp_path: Path, version: str, fits: bo
     install(tmp_path, "dwd", "1.1.0", "web-server<3.15,>=3.14.1")
     install(tmp_path, "Web_Server", version)
     refusal = f"web-server {version} is installed, but dwd needs web-server<3.15,>=3.14.1"
-    assert list(dependency_faults([str(tmp_path)])) == ([] if fits else [refusal])
+    assert list(find_dependency_faults([str(tmp_path)])) == ([] if fits else [refusal])
 
 
 def test_package_is_found_where_an_import_would_find_it(tmp_path: Path) -> None:
@@ -55,8 +55,10 @@ def test_package_is_found_where_an_import_would_find_it(tmp_path: Path) -> None:
     install(tmp_path / "a", "first", "2.0")
     install(tmp_path / "b", "first", "1.0")
     install(tmp_path / "b", "packaged", "1.2", form="egg-info")
-    assert list(dependency_faults([str(tmp_path / name) for name in ("none", "a", "b")])) == ["absent is not installed"]
-    assert list(dependency_faults([str(tmp_path / "b")])) == []
+    assert list(find_dependency_faults([str(tmp_path / name) for name in ("none", "a", "b")])) == [
+        "absent is not installed"
+    ]
+    assert list(find_dependency_faults([str(tmp_path / "b")])) == []
 
 
 @pytest.mark.parametrize(
@@ -69,13 +71,13 @@ def test_package_is_found_where_an_import_would_find_it(tmp_path: Path) -> None:
 )
 def test_interpreter_is_refused_by_name(monkeypatch: pytest.MonkeyPatch, name: str, value: object, named: str) -> None:
     monkeypatch.setattr(requirements, "sys", SimpleNamespace(**vars(sys) | {name: value}))
-    (fault,) = interpreter_faults()
+    (fault,) = find_interpreter_faults()
     assert named in fault
 
 
 def test_build_is_refused_when_it_lacks_a_module(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "_ctypes", None)
-    assert list(interpreter_faults()) == ["this Python was built without ctypes (the module _ctypes)"]
+    assert list(find_interpreter_faults()) == ["this Python was built without ctypes (the module _ctypes)"]
 
 
 @pytest.mark.parametrize("command", ["dwd.node.cli quickstart --dir store", "dwctl.main dev up --dir store"])

@@ -15,7 +15,7 @@ from dwd.features.backup.repository.identities import Identity, read_identity
 from dwd.net.http.reloading_tls import ReloadingTls
 from dwd.net.pki.authority import create_authority
 from dwd.node.config.load import load
-from dwd.objects.s3client.credentials import host_keys
+from dwd.objects.s3client.credentials import read_host_credentials
 from dwd.runtime.clock import SystemClock
 from tools.file_readers import own_readers
 
@@ -93,7 +93,7 @@ def test_profiles_of_a_node_are_not_taken_for_missing_when_in_a_code_page(
     for name in ("AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE"):
         monkeypatch.setenv(name, str(file))
     with pytest.raises(InvalidArgument, match="line 2 is not valid UTF-8"):
-        host_keys("a")
+        read_host_credentials("a")
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])

@@ -9,11 +9,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from dwd.base import limits
-from dwd.base.blocks import Handoff, StoredBlock, placement_of
+from dwd.base.blocks import Handoff, StoredBlock, get_placement_bits
 from dwd.base.errors import InvalidArgument
-from dwd.base.ids import BlockId, DeviceId, LayoutEpoch, Stamp, hex_id, parse_hex_id, stamp_ms, stamp_of
+from dwd.base.ids import BlockId, DeviceId, LayoutEpoch, Stamp, hex_id, parse_hex_id, stamp_from_unix_ms, stamp_ms
 from dwd.base.quantities import parse_bytes
-from dwd.base.units import GIB, KIB, MIB, TIB, first_few, format_bytes, format_duration, natural_sort_key
+from dwd.base.units import GIB, KIB, MIB, TIB, format_bytes, format_duration, join_first_few, natural_sort_key
 
 
 @given(st.integers(0, 2**63 - 1))
@@ -33,8 +33,8 @@ def test_id_is_refused_when_it_is_not_16_lower_case_hex_digits(text: str) -> Non
 
 @given(st.integers(0, 2**47 - 1), st.integers(0, 2**16 - 1))
 def test_stamp_keeps_its_millisecond_when_its_counter_grows(unix_ms: int, counter: int) -> None:
-    assert stamp_ms(Stamp(stamp_of(unix_ms) + counter)) == unix_ms
-    assert stamp_of(unix_ms) < stamp_of(unix_ms + 1)
+    assert stamp_ms(Stamp(stamp_from_unix_ms(unix_ms) + counter)) == unix_ms
+    assert stamp_from_unix_ms(unix_ms) < stamp_from_unix_ms(unix_ms + 1)
 
 
 @pytest.mark.parametrize(
@@ -102,7 +102,7 @@ def test_duration_reads_as_people_say_it_when_written(seconds: float, text: str)
 
 
 def test_placement_bits_are_the_ninth_and_tenth_byte_when_taken_from_a_block_id() -> None:
-    assert placement_of(BlockId(bytes(8) + b"\x12\x34" + bytes(6))) == 0x1234
+    assert get_placement_bits(BlockId(bytes(8) + b"\x12\x34" + bytes(6))) == 0x1234
 
 
 @pytest.mark.parametrize(
@@ -131,8 +131,8 @@ def test_limits_fit_each_other_when_taken_together() -> None:
 
 
 def test_first_few_counts_the_rest_when_there_are_more() -> None:
-    assert first_few(["a", "b"], 2) == "a, b"
-    assert first_few(range(1_002), 2) == "0, 1 and 1,000 more"
+    assert join_first_few(["a", "b"], 2) == "a, b"
+    assert join_first_few(range(1_002), 2) == "0, 1 and 1,000 more"
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ from random import Random  # noqa: TID251 - seeded, in a test
 import pytest
 
 from dwd.base.errors import InvariantViolation
-from dwd.blocks.codec import encode, pieces_of, rebuild
+from dwd.blocks.codec import encode, map_range_to_fragments, rebuild
 from dwd.blocks.isal import FragmentMath, IsalMath, PyeclibMath, fragment_math
 from dwd.blocks.placement.core.profiles import parse_profile
 
@@ -53,6 +53,6 @@ def test_ranges_name_the_bytes_they_cover_when_cut_into_pieces() -> None:
             fragments = encode(profile, DATA[:size])
             for start in range(size):
                 for length in range(1, size + 2):
-                    pieces = pieces_of(profile, size, start, length)
+                    pieces = map_range_to_fragments(profile, size, start, length)
                     got = b"".join(bytes(fragments[p.index][p.start : p.end]) for p in pieces)
                     assert got == DATA[:size][start : start + length]

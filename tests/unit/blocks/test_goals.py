@@ -13,10 +13,10 @@ from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.errors import Busy, InvalidArgument
 from dwd.base.ids import NodeId
 from dwd.base.policy import Criticality, Goal, Policy
-from dwd.blocks.placement.core.choice import choose, validate
+from dwd.blocks.placement.core.choice import choose_profile, validate
 from dwd.blocks.placement.core.domains import Domains, build_even_domains
 from dwd.blocks.placement.core.profiles import parse_scheme
-from dwd.blocks.reader import locations
+from dwd.blocks.reader import locate_fragments
 from tests.support.fakes.memory_blocks import MemoryCluster, NodeTopology
 
 OWNER = Owner(bucket="b", key="k")
@@ -42,16 +42,16 @@ async def put(cluster: MemoryCluster, policy: Policy) -> StoredBlock:
 
 
 def fullest_zone(cluster: MemoryCluster, block: StoredBlock) -> int:
-    where = locations(NodeTopology(cluster.topology, FIRST), block)
+    where = locate_fragments(NodeTopology(cluster.topology, FIRST), block)
     return max(Counter(cluster.topology.views[device].zone for device in where.values()).values())
 
 
 def test_auto_chooses_what_keeps_the_goal_and_a_profile_that_breaks_it_is_refused() -> None:
     low, zones = Policy(criticality=Criticality.LOW), build_even_domains(nodes=9, zones=3)
     racks = Domains(zones=((1,) * 9,), racks=((3, 3, 3),))
-    assert choose(low, zones).profile.scheme == "rs-4-1"
-    assert choose(replace(low, goal=Goal.ZONE), zones).profile.scheme == "rs-2-1"
-    assert choose(replace(low, goal=Goal.RACK), racks).profile.scheme == "rs-2-1"
+    assert choose_profile(low, zones).profile.scheme == "rs-4-1"
+    assert choose_profile(replace(low, goal=Goal.ZONE), zones).profile.scheme == "rs-2-1"
+    assert choose_profile(replace(low, goal=Goal.RACK), racks).profile.scheme == "rs-2-1"
     with pytest.raises(InvalidArgument, match=r"rs-4-1 on .* does not meet .* surviving the loss of a zone"):
         validate(Policy(profile="rs-4-1", goal=Goal.ZONE, allow_fallback=True), zones)
 

@@ -16,7 +16,7 @@ from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.fragments import PutFragment
 from dwd.blocks.devices.volumes.fragment import PAGE_BYTES, FragmentKey
 from dwd.blocks.placement.core.profiles import parse_scheme
-from dwd.blocks.reader import locations
+from dwd.blocks.reader import locate_fragments
 from dwd.blocks.store import encode_block
 from dwd.blocks.writer import Encoded
 from tests.support.fakes.memory_blocks import MemoryCluster
@@ -37,7 +37,7 @@ class Damage:
         other = bytearray(data)
         other[chance.randrange(len(other))] ^= 1 + chance.randrange(255)
         self.other = self.encoded(bytes(other))
-        self.where = locations(cluster.stores[NodeId(1)].reader.topology, row)
+        self.where = locate_fragments(cluster.stores[NodeId(1)].reader.topology, row)
         self.data = data
 
     def encoded(self, data: bytes, scheme: str = "") -> Encoded:

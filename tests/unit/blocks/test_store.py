@@ -15,7 +15,7 @@ from dwd.base.policy import Policy
 from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.placement.core.profiles import parse_scheme
-from dwd.blocks.reader import locations
+from dwd.blocks.reader import locate_fragments
 from tests.support.blocks.fragments import OWNER, put
 from tests.support.fakes.memory_blocks import MemoryCluster
 
@@ -30,7 +30,7 @@ async def get(cluster: MemoryCluster, block, offset: int = 0, length: int = 1 <<
 
 
 def holder(cluster: MemoryCluster, block, index: int) -> Device:
-    where = locations(cluster.stores[NodeId(1)].reader.topology, block)
+    where = locate_fragments(cluster.stores[NodeId(1)].reader.topology, block)
     return cluster.device(where[index])
 
 
@@ -103,7 +103,8 @@ async def test_writes_go_elsewhere_and_say_so_when_two_nodes_are_dead(tmp_path: 
         block = await put(cluster, BIG)
         assert (block.profile, block.wanted, block.missing) == ("rs-2-2", "rs-4-2", ())
         nodes = [
-            cluster.topology.views[d].node for d in locations(cluster.stores[NodeId(1)].reader.topology, block).values()
+            cluster.topology.views[d].node
+            for d in locate_fragments(cluster.stores[NodeId(1)].reader.topology, block).values()
         ]
         assert sorted(nodes) == [1, 2, 3, 4]
         for node in range(1, 5):
@@ -173,7 +174,7 @@ async def test_writes_avoid_a_device_when_it_is_full(tmp_path: Path, monkeypatch
         for device in (holder(cluster, before, i) for i in range(6)):
             device._looked_at = float("-inf")
         block = await put(cluster, BIG)
-        assert full.id not in locations(cluster.stores[NodeId(1)].reader.topology, block).values()
+        assert full.id not in locate_fragments(cluster.stores[NodeId(1)].reader.topology, block).values()
         assert await get(cluster, before) == BIG
         await full.delete([FragmentKey(before.block, 0)])
 
@@ -204,7 +205,7 @@ async def test_copies_never_share_a_device_when_one_of_three_is_full(
         policy = Policy(profile="replica-3", allow_fallback=True)
         stored = await store.write(BIG, policy=policy, owner=OWNER, deadline=cluster.soon)
         assert (stored.profile, stored.wanted) == ("replica-2", "replica-3")
-        assert full.id not in locations(store.reader.topology, stored).values()
+        assert full.id not in locate_fragments(store.reader.topology, stored).values()
 
 
 async def test_one_copy_is_left_out_and_said_to_be_when_one_of_three_nodes_is_down(tmp_path: Path) -> None:

@@ -15,7 +15,7 @@ from dwd.base.ids import NodeId
 from dwd.base.policy import Policy
 from dwd.blocks import latency, writer
 from dwd.blocks.placement.topology import DeviceHealth
-from dwd.blocks.reader import locations
+from dwd.blocks.reader import locate_fragments
 from tests.support.fakes.memory_blocks import MemoryCluster
 
 OWNER = Owner(bucket="b", key="k")
@@ -34,7 +34,7 @@ async def test_one_more_node_may_die_when_a_write_got_round_two_silent_ones(
         store = cluster.stores[NodeId(1)]
         for _ in range(4):
             block = await store.write(BIG, policy=Policy(profile="rs-4-2"), owner=OWNER, deadline=cluster.soon)
-            places = locations(store.reader.topology, block).values()
+            places = locate_fragments(store.reader.topology, block).values()
             held = Counter(cluster.topology.views[device].node for device in places)
             assert not set(silent) & set(held)
             assert max(held.values()) <= 2, held
@@ -78,11 +78,11 @@ async def test_devices_that_take_nothing_new_are_passed_over_when_a_block_is_wri
     async with MemoryCluster(tmp_path, nodes=4, devices=2) as cluster:
         store = cluster.stores[NodeId(1)]
         before = await store.write(BIG, policy=Policy(profile="rs-2-1"), owner=OWNER, deadline=cluster.soon)
-        shut = {cluster.devices_of(NodeId(2))[0], *locations(store.reader.topology, before).values()}
+        shut = {cluster.devices_of(NodeId(2))[0], *locate_fragments(store.reader.topology, before).values()}
         for device in shut:
             cluster.topology.set_writable(device, writable=False)
         for _ in range(4):
             block = await store.write(BIG, policy=Policy(profile="rs-2-1"), owner=OWNER, deadline=cluster.soon)
-            assert not shut & set(locations(store.reader.topology, block).values())
+            assert not shut & set(locate_fragments(store.reader.topology, block).values())
         views = await store.read(before, owner=OWNER, offset=0, length=len(BIG), deadline=cluster.soon)
         assert b"".join(views) == BIG

@@ -8,7 +8,7 @@ from dataclasses import asdict
 from pathlib import Path
 
 from dwd.base.formats.compliance import CheckId, Framework, State
-from dwd.base.formats.signed_reports import with_signature
+from dwd.base.formats.signed_reports import sign_report_body
 from dwd.base.reports.bodies import render_report_body
 from dwd.base.units import DAY_MS
 from dwd.features.compliance.reports.core.forms import lay_out_report
@@ -55,7 +55,7 @@ def test_report_is_written_for_its_owner_only_and_verified_without_a_cluster(
     dwctl: Dwctl, node: Node, tmp_path: Path
 ) -> None:
     report, file = made({}), tmp_path / "report.html"
-    content = with_signature(
+    content = sign_report_body(
         render_report_body(report, lay_out_report(report, PUBLIC), "html", PUBLIC), "html", KEY.sign
     )
     files = [{"format": "html", "content": content}]

@@ -132,10 +132,10 @@ def test_daemon_is_started_once_and_stopped(folder: DevFolder) -> None:
 
 
 def test_pid_that_belongs_to_another_program_does_not_count(folder: DevFolder) -> None:
-    folder.pid("n1").write_text(f"{os.getpid()}\n")
+    folder.pid_file("n1").write_text(f"{os.getpid()}\n")
     assert processes.live_pid(folder, "n1") is None
     for damage in ("", "x", "999999999"):
-        folder.pid("n1").write_text(damage)
+        folder.pid_file("n1").write_text(damage)
         assert processes.live_pid(folder, "n1") is None
     with pytest.raises(Unavailable, match="is not running"):
         processes.signal_node(folder, "n1", signal.SIGKILL)
@@ -143,9 +143,9 @@ def test_pid_that_belongs_to_another_program_does_not_count(folder: DevFolder) -
 
 def test_daemon_whose_pid_was_never_written_down_is_found(folder: DevFolder) -> None:
     pid = started(folder, "n1")
-    folder.pid("n1").unlink()
+    folder.pid_file("n1").unlink()
     assert processes.start(folder, "n1") == pid
-    folder.pid("n1").unlink()
+    folder.pid_file("n1").unlink()
     assert processes.stop(folder, ["n1"]) == []
     assert processes.live_pid(folder, "n1") is None
     assert not Path(f"/proc/{pid}/cmdline").exists() or not Path(f"/proc/{pid}/cmdline").read_bytes()
@@ -213,8 +213,8 @@ def test_failed_command_is_told_in_its_own_words(folder: DevFolder, monkeypatch:
 
 
 def test_node_is_meant_by_name_number_or_id(folder: DevFolder) -> None:
-    folder.identity("n2").mkdir(parents=True)
-    (folder.identity("n2") / "identity.json").write_text(json.dumps({"node_id": "00aa"}))
+    folder.identity_dir("n2").mkdir(parents=True)
+    (folder.identity_dir("n2") / "identity.json").write_text(json.dumps({"node_id": "00aa"}))
     plan = load_plan(folder)
     assert {cluster.select_node(folder, plan, wanted).name for wanted in ("n2", "2", "00aa")} == {"n2"}
     with pytest.raises(NotFound, match="n9"):

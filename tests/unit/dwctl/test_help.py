@@ -38,7 +38,7 @@ def test_task_is_shown_alone_by_its_name_or_by_a_current_or_former_path(dwctl: D
 
 
 def test_every_listed_topic_can_be_shown(dwctl: Dwctl) -> None:
-    for page, title, tasks in manual.contents():
+    for page, title, tasks in manual.list_manual_contents():
         assert manual.render_manual_page(manual.resolve_topic(page)).startswith(f"# {title}")
         assert {*main.GROUPS, *main.VERBS}.isdisjoint(tasks)
     assert dwctl("help", "schemas/README", "--help").out.startswith("# ")

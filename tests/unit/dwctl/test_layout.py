@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from dwctl.views.layout_page import devices as device_table
+from dwctl.views.layout_page import devices_table as device_table
 from dwd.base.errors import Conflict, SafetyRefused
 from dwd.pb.admin.v1 import layout_pb2 as pb
 from tests.unit.dwctl.conftest import Node, Ran

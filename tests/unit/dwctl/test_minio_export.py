@@ -10,10 +10,10 @@ import pytest
 
 from dwctl.migration.minio_export import read_buckets, read_iam
 from dwctl.migration.minio_lifecycle import translate_lifecycle
-from dwctl.migration.minio_policies import limit_key_policy, translate
+from dwctl.migration.minio_policies import limit_key_policy, translate_minio_policy
 from dwd.api.s3.core.lifecycle import read_lifecycle
 from dwd.base.errors import InvalidArgument
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 from dwd.objects.access.document import read_policy
 from tests.support.fakes.iam import policy
 from tests.support.fakes.minio_export import IAM, archive
@@ -63,22 +63,24 @@ def test_bad_export_is_refused_without_quoting_it(tmp_path: Path) -> None:
     ],
 )
 def test_policy_means_what_it_means_in_minio_and_no_more(given, actions: list[str], resources: list[str]) -> None:
-    (statement,) = json.loads(translate(json.loads(policy(given))).document)["Statement"]
+    (statement,) = json.loads(translate_minio_policy(json.loads(policy(given))).document)["Statement"]
     assert statement["Action"] == [f"s3:{one}" for one in actions]
     assert statement["Resource"] == [f"arn:aws:s3:::{one}" for one in resources]
 
 
 def test_what_grants_nothing_in_minio_grants_nothing() -> None:
-    assert not translate(json.loads(policy(("Allow", "DeleteObjectVersion", "b/*")))).document
-    assert not translate(json.loads(policy(("Allow", "ListBucket", "*-logs")))).document
-    named = translate(json.loads(policy(("Allow", "*", "b/*"), Principal={"AWS": ["ann"]})), of_bucket=True)
+    assert not translate_minio_policy(json.loads(policy(("Allow", "DeleteObjectVersion", "b/*")))).document
+    assert not translate_minio_policy(json.loads(policy(("Allow", "ListBucket", "*-logs")))).document
+    named = translate_minio_policy(
+        json.loads(policy(("Allow", "*", "b/*"), Principal={"AWS": ["ann"]})), of_bucket=True
+    )
     assert (named.document, len(named.dropped)) == ("", 1)
-    assert translate({"Statement": [{"Effect": "Deny", "Action": 5}]}).denies
+    assert translate_minio_policy({"Statement": [{"Effect": "Deny", "Action": 5}]}).denies
 
 
 def test_public_policy_keeps_the_form_that_mc_can_remove() -> None:
     given = policy(("Allow", "ListBucket", "b"), ("Allow", "GetObject", "b/*"), Principal={"AWS": ["*"]})
-    statements = json.loads(translate(json.loads(given), of_bucket=True).document)["Statement"]
+    statements = json.loads(translate_minio_policy(json.loads(given), of_bucket=True).document)["Statement"]
     assert [(statement["Action"], statement["Resource"], len(statement)) for statement in statements] == [
         (["s3:ListBucket"], ["arn:aws:s3:::b"], 4),
         (["s3:GetObject"], ["arn:aws:s3:::b/*"], 4),
@@ -88,14 +90,14 @@ def test_public_policy_keeps_the_form_that_mc_can_remove() -> None:
 @pytest.mark.parametrize("effect", ["Allow", "Deny"])
 def test_bucket_policy_has_no_element_that_mc_would_lose(effect: str) -> None:
     given = policy((effect, "*", "b"), (effect, "*", "b*"), (effect, "*", "b/a/*"), Principal="*")
-    document = translate(json.loads(given), of_bucket=True).document
-    assert finish(read_policy(document.encode(), "b")).statements
+    document = translate_minio_policy(json.loads(given), of_bucket=True).document
+    assert run_to_completion(read_policy(document.encode(), "b")).statements
     assert "NotAction" not in document
 
 
 def test_key_does_not_list_versions_by_another_action_than_its_user() -> None:
     plain, versions = (json.loads(policy(("Allow", action, "b"))) for action in ("ListBucket", "ListBucketVersions"))
-    assert translate(limit_key_policy(plain, [versions, None])).denies
+    assert translate_minio_policy(limit_key_policy(plain, [versions, None])).denies
     assert limit_key_policy(plain, [plain]) == plain
 
 
@@ -118,7 +120,7 @@ def test_blank_policy_inherits_and_missing_expiry_is_unknown(
 def test_odd_lifecycle_rule_costs_only_itself() -> None:
     def find_problem(document: str) -> str:
         try:
-            finish(read_lifecycle(document.encode()))
+            run_to_completion(read_lifecycle(document.encode()))
         except InvalidArgument as error:
             return error.message
         return ""
@@ -133,7 +135,7 @@ def test_odd_lifecycle_rule_costs_only_itself() -> None:
     }
     content = "".join(f"<Rule><ID>{name}</ID><Status>Enabled</Status>{rule}</Rule>" for name, rule in given.items())
     result = translate_lifecycle(f"<LifecycleConfiguration>{content}</LifecycleConfiguration>", (), find_problem)
-    rules = finish(read_lifecycle(result.document.encode()))
+    rules = run_to_completion(read_lifecycle(result.document.encode()))
     kept = [(rule.id, rule.filter.prefix, rule.noncurrent_kept) for rule in rules]
     assert kept == [("bare", "", 0), ("keep", "", 3), ("tier", "a/", 0)]
     assert all(name in line for name, line in zip(("tier", "markers", "unknown"), result.omissions, strict=True))

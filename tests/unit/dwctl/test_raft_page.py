@@ -131,8 +131,8 @@ def test_dry_run_of_a_recovery_shows_the_plan_of_now_and_fails_when_it_is_anothe
 
 
 def test_epoch_is_told_by_its_count_and_chance() -> None:
-    assert raft_page.epoch_name(0) == "0"
-    assert raft_page.epoch_name((2 << 32) | 0xAB) == "2.000000ab"
+    assert raft_page.format_recovery_epoch(0) == "0"
+    assert raft_page.format_recovery_epoch((2 << 32) | 0xAB) == "2.000000ab"
 
 
 @pytest.mark.parametrize("number", ["-1", str(1 << 64)])

@@ -57,7 +57,7 @@ def drawn(terminal: tuple[int, TextIO], columns: int) -> str:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(sys, "stdout", stream)
         Output().table(NODES, {})
-        Output().value({}, "end")
+        Output().print_result({}, "end")
     return read_until(outer, "end")
 
 

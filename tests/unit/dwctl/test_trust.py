@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from dwctl.context import ClusterContext, read_cluster
-from dwctl.trust import is_certificate_of, merge, trust_file, update_trusted_cas
+from dwctl.trust import is_certificate_issued_by, merge, replace_trusted_cas, update_trusted_cas
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import ClusterId
 from dwd.net.pki.authority import create_authority
@@ -52,21 +52,21 @@ def test_the_authority_of_the_own_certificate_is_known(context: ClusterContext) 
     signing = create_authority(ClusterId("ab" * 16), clock=CLOCK)
     context.certificate.write_bytes(signing.issue_operator("ann", clock=CLOCK).certificate)
     context.authority.write_bytes(FIRST + signing.certificate)
-    assert is_certificate_of(context, authority_name(signing.certificate))
-    assert not is_certificate_of(context, authority_name(FIRST))
-    assert not is_certificate_of(context, "f" * 16)
+    assert is_certificate_issued_by(context, authority_name(signing.certificate))
+    assert not is_certificate_issued_by(context, authority_name(FIRST))
+    assert not is_certificate_issued_by(context, "f" * 16)
 
 
 def test_a_file_of_a_node_is_trusted_instead(context: ClusterContext, tmp_path: Path) -> None:
     (tmp_path / "theirs.pem").write_bytes(SECOND + THIRD)
-    assert trust_file(context, tmp_path / "theirs.pem") == 2
+    assert replace_trusted_cas(context, tmp_path / "theirs.pem") == 2
     assert context.authority.read_bytes() == SECOND + THIRD
     for wrong in (b"", b"-----BEGIN CERTIFICATE-----", b"\xff"):
         (tmp_path / "theirs.pem").write_bytes(wrong)
         with pytest.raises(InvalidArgument):
-            trust_file(context, tmp_path / "theirs.pem")
+            replace_trusted_cas(context, tmp_path / "theirs.pem")
     with pytest.raises(InvalidArgument):
-        trust_file(context, tmp_path / "nowhere.pem")
+        replace_trusted_cas(context, tmp_path / "nowhere.pem")
     assert context.authority.read_bytes() == SECOND + THIRD
 
 

@@ -16,7 +16,7 @@ from dwd.base.ids import GroupId
 from dwd.meta.core.shard.commands import PutObject
 from dwd.meta.store import database
 from dwd.raft.snapshots.incoming_file import IncomingFile
-from dwd.runtime.failed_syncs import raise_checkpoint_errors
+from dwd.runtime.failed_syncs import install_checkpoint_hook
 from dwd.runtime.os_files import OsFile, OsFiles
 from tests.support.fakes.meta_group import Group
 
@@ -108,7 +108,7 @@ def test_wal_is_read_from_the_disk_when_a_database_opens(
 
 def test_commit_fails_when_its_automatic_checkpoint_cannot_sync(tmp_path: Path, disk: LosingVfs) -> None:
     with closing(database.connect(tmp_path / "index", vfs=VFS, create=True)) as connection:
-        raise_checkpoint_errors(connection, pages=1)
+        install_checkpoint_hook(connection, pages=1)
         connection.execute("CREATE TABLE t (x)")
         disk.failing = "index"
         with pytest.raises(apsw.IOError):

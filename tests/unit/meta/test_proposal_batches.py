@@ -100,7 +100,10 @@ async def test_repeated_batch_takes_effect_once_and_refuses_commands_singly(tmp_
     async with running(tmp_path, 2, shard_voters=1, control_voters=1) as nodes:
         nodes[2].client._router._hints[SHARD] = 1
         await until(lambda: nodes[1].client.leads(SHARD))
-        answers = [await node.client.route(SHARD, encode_batch(envelopes), deadline=soon()) for node in nodes.values()]
+        answers = [
+            await node.client.propose_encoded(SHARD, encode_batch(envelopes), deadline=soon())
+            for node in nodes.values()
+        ]
     first, again = (unpack_list(decode_outcome(encode_outcome(answer)).outcomes)[1:] for answer, _ in answers)
     assert first == again
     earlier, refusal, later = map(decode_outcome, first)

@@ -9,7 +9,7 @@ import pytest
 
 from dwd.base.blocks import Handoff
 from dwd.base.errors import Busy, Conflict, DwError, InvalidArgument, NotFound
-from dwd.base.ids import DeviceId, LayoutEpoch, LogIndex, Stamp, stamp_of
+from dwd.base.ids import DeviceId, LayoutEpoch, LogIndex, Stamp, stamp_from_unix_ms
 from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.shard.blocks import FIRST_NAMED_MS_MAX
 from dwd.meta.core.shard.commands import (
@@ -230,7 +230,10 @@ def test_staging_is_refused_when_out_of_order_or_somebody_elses(shard: Group) ->
 
 def test_abandoned_list_is_collected_when_nobody_touched_it(shard: Group) -> None:
     shard.send(stage(0, 1, 2))
-    assert shard.send(ExpireAbandoned(lists_before=stamp_of(EPOCH_MS), uploads_before=Stamp(0), limit=10)).count == 0
+    assert (
+        shard.send(ExpireAbandoned(lists_before=stamp_from_unix_ms(EPOCH_MS), uploads_before=Stamp(0), limit=10)).count
+        == 0
+    )
     assert shard.send(ExpireAbandoned(lists_before=FAR, uploads_before=Stamp(0), limit=10)).count == 1
     with pytest.raises(NotFound):
         shard.send(stage(2, 3))
@@ -272,11 +275,11 @@ def test_repair_queue_follows_block_rows_when_they_change(shard: Group) -> None:
 def test_repair_is_refused_when_its_fragments_were_written_too_long_ago(shard: Group) -> None:
     """Else whoever removes strays could remove what a row is about to name."""
     shard.send(put_inline("k", inline=None, blocks=(block(1, missing=(2,)),), size=100))
-    old, made = block(1, missing=(2,)), stamp_of(shard.now_ms)
+    old, made = block(1, missing=(2,)), stamp_from_unix_ms(shard.now_ms)
     shard.now_ms += FIRST_NAMED_MS_MAX + 1
     with pytest.raises(Conflict, match="too long ago"):
         shard.send(UpdateBlock(old=old, new=block(1), made=made))
-    shard.send(UpdateBlock(old=old, new=block(1), made=stamp_of(shard.now_ms)))
+    shard.send(UpdateBlock(old=old, new=block(1), made=stamp_from_unix_ms(shard.now_ms)))
     assert shard.ask(RepairPage()).blocks == ()
 
 

@@ -22,7 +22,7 @@ from dwd.node.setup.check import find_config_faults
 from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles
-from dwd.runtime.processes import listening_ports, lock_holder
+from dwd.runtime.processes import find_lock_holder, listening_ports
 from tests.support.node.initialization import init
 
 
@@ -99,11 +99,11 @@ def test_data_of_another_node_are_a_fault(tmp_path: Path) -> None:
 
 def test_a_lock_is_nobodys_when_it_was_given_back(tmp_path: Path) -> None:
     paths = Paths(identity=tmp_path / "identity", data=tmp_path / "data")
-    assert lock_holder(paths.lock) is None
+    assert find_lock_holder(paths.lock) is None
     claim = lock_data_dir(OsFiles(), paths, cluster=ClusterId("ab" * 16), node=NodeId(SystemRng().bits(63)))
-    assert lock_holder(paths.lock) == os.getpid()
+    assert find_lock_holder(paths.lock) == os.getpid()
     claim.release()
-    assert lock_holder(paths.lock) is None
+    assert find_lock_holder(paths.lock) is None
 
 
 def test_ports_of_a_process_are_those_it_listens_at() -> None:

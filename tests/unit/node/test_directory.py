@@ -12,7 +12,7 @@ from unittest.mock import MagicMock
 import pytest
 
 from dwd import pb
-from dwd.api.admin.job_access import require_job
+from dwd.api.admin.job_access import require_job_permission
 from dwd.api.plugins.access import NODE_SERVICES, PREFIX
 from dwd.api.plugins.registry import JOBS, METHODS
 from dwd.base.errors import NotFound, PermissionDenied, Unavailable
@@ -197,18 +197,18 @@ def test_every_operator_is_an_admin_while_control_is_of_a_version_without_operat
 def test_every_kind_of_job_is_told_whose_it_is() -> None:
     assert {kind.name for kind in built_in_job_kinds()} == {spec.name for spec in BUILT_IN.jobs}
     for kind in JOBS:
-        require_job(Role.ADMIN, kind)
+        require_job_permission(Role.ADMIN, kind)
         with pytest.raises(PermissionDenied):
-            require_job(Role.AUDITOR, kind)
+            require_job_permission(Role.AUDITOR, kind)
     for kind in ("keyring.rotate", "authority.rotate", "authority.drop", "a.kind.to.come"):
         with pytest.raises(PermissionDenied):
-            require_job(Role.OPERATOR, kind)
-    require_job(Role.OPERATOR, "upgrade.roll", {"target": "1.1.0"})
+            require_job_permission(Role.OPERATOR, kind)
+    require_job_permission(Role.OPERATOR, "upgrade.roll", {"target": "1.1.0"})
     with pytest.raises(PermissionDenied, match=r"upgrade\.finalize"):
-        require_job(Role.OPERATOR, "upgrade.roll", {"target": "1.1.0", "auto_finalize": "0"})
-    require_job(Role.BACKUP, "cluster.verify")
+        require_job_permission(Role.OPERATOR, "upgrade.roll", {"target": "1.1.0", "auto_finalize": "0"})
+    require_job_permission(Role.BACKUP, "cluster.verify")
     with pytest.raises(PermissionDenied):
-        require_job(Role.BACKUP, "node.drain")
+        require_job_permission(Role.BACKUP, "node.drain")
 
 
 def built_in_job_kinds() -> tuple[Any, ...]:
@@ -314,7 +314,7 @@ def test_a_nodes_own_word_is_called_before_control_knows_it_and_kept_until_contr
 
 @pytest.mark.parametrize("kind", ["upgrade.roll", "upgrade.regions"])
 def test_only_admins_start_an_upgrade_that_finalises_by_itself(kind: str) -> None:
-    require_job(Role.OPERATOR, kind, ("target",))
-    require_job(Role.ADMIN, kind, ("target", "auto_finalize"))
+    require_job_permission(Role.OPERATOR, kind, ("target",))
+    require_job_permission(Role.ADMIN, kind, ("target", "auto_finalize"))
     with pytest.raises(PermissionDenied):
-        require_job(Role.OPERATOR, kind, ("target", "auto_finalize"))
+        require_job_permission(Role.OPERATOR, kind, ("target", "auto_finalize"))

@@ -50,7 +50,7 @@ class Golden:
         )
         self.paths = paths_of(load(self.config, {}))
         self.index = root / "data" / "devices" / "d0" / "index.sqlite"
-        self.marker = read_marker(OsFiles(), self.paths.owner)
+        self.marker = read_marker(OsFiles(), self.paths.data_marker)
 
     def dwd(self, *arguments: str, code: int = 0) -> Any:
         ran = CliRunner().invoke(app, [*arguments, "--config", str(self.config), "--json"], catch_exceptions=False)
@@ -58,7 +58,9 @@ class Golden:
         return json.loads(ran.stdout)
 
     def reach(self, version: int) -> None:
-        write_marker(OsFiles(), self.paths.owner, cluster=self.marker.cluster, node=self.marker.node, version=version)
+        write_marker(
+            OsFiles(), self.paths.data_marker, cluster=self.marker.cluster, node=self.marker.node, version=version
+        )
 
     def claim(self) -> Any:
         node = NodeId(parse_hex_id(self.marker.node))
@@ -204,15 +206,19 @@ def test_migrate_follows_the_active_version_both_ways(golden: Golden, monkeypatc
 
 def test_marker_has_the_first_format_only_while_the_first_series_can_run(golden: Golden) -> None:
     golden.reach(NOW)
-    assert json.loads(golden.paths.owner.read_text())["format"] == f"2 (finalised at dwd {THIS_SERIES.name})"
+    assert json.loads(golden.paths.data_marker.read_text())["format"] == f"2 (finalised at dwd {THIS_SERIES.name})"
     golden.claim().release()
     golden.reach(FIRST.version)
-    assert json.loads(golden.paths.owner.read_text())["format"] == 1
+    assert json.loads(golden.paths.data_marker.read_text())["format"] == 1
 
 
 def test_data_is_refused_when_it_is_finalised_at_a_later_series(golden: Golden) -> None:
-    later = json.loads(golden.paths.owner.read_text()) | {"format": "2 (later)", "version": NOW + 1, "series": "9.0"}
-    golden.paths.owner.write_text(json.dumps(later))
+    later = json.loads(golden.paths.data_marker.read_text()) | {
+        "format": "2 (later)",
+        "version": NOW + 1,
+        "series": "9.0",
+    }
+    golden.paths.data_marker.write_text(json.dumps(later))
     for attempt in (golden.claim, lambda: golden.dwd("migrate")):
         with pytest.raises(VersionRefused, match=r"is finalized at dwd 9\.0 .*release\.finalized"):
             attempt()

@@ -40,7 +40,7 @@ from dwd.node.gateway_workers.messages import WorkerReport
 from dwd.node.gateway_workers.rate_checks import RateChecks, answer_rate_checks
 from dwd.node.gateway_workers.worker.forwarder import Forwarder
 from dwd.node.gateway_workers.worker.triage import Triage
-from dwd.node.processes.calls import Handlers, IpcCall, IpcClient, Verb, answer_calls, log_defect
+from dwd.node.processes.calls import Handlers, IpcCall, IpcClient, Verb, log_if_bug, serve_ipc_calls
 from dwd.objects.download_pace import DownloadPace, begin_download
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.observability import metrics
@@ -58,8 +58,8 @@ CLOCK = SystemClock()
 @asynccontextmanager
 async def line_to(handlers: Handlers) -> AsyncIterator[tuple[IpcClient, Tasks]]:
     near, far = [await SocketCarrier.from_socket(one) for one in socket.socketpair()]
-    async with Tasks("line", log_defect) as tasks:
-        _ = tasks.spawn(answer_calls(far, handlers, CLOCK, tasks), name="calls")
+    async with Tasks("line", log_if_bug) as tasks:
+        _ = tasks.spawn(serve_ipc_calls(far, handlers, CLOCK, tasks), name="calls")
         yield IpcClient(near, CLOCK, tasks), tasks
 
 
@@ -68,7 +68,7 @@ async def passing_all(instead: Handlers | None = None) -> AsyncIterator[Gateway]
     """Yields a server that leaves every request to another, where nothing may be left open at the end."""
     async with (
         gateway() as daemon,
-        Tasks("passed", log_defect) as passed,
+        Tasks("passed", log_if_bug) as passed,
         line_to({**ForwardedRequests(daemon.server, passed).handlers(), **(instead or {})}) as (line, tasks),
         gateway(main_server=Forwarder(line, tasks, lambda *_: False)) as worker,
     ):

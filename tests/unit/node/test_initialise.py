@@ -144,7 +144,7 @@ async def test_joined_node_has_its_identity_and_the_cluster_keys(cluster: Cluste
     ]
     assert rings[0].encode() == rings[1].encode()
     assert json.loads(paths.peers.read_text()) == {"0000000000000001": "127.0.0.1:7400"}
-    assert not paths.joining.exists()
+    assert not paths.pending_join_file.exists()
 
 
 async def test_join_is_the_success_it_was_when_it_is_repeated(cluster: Cluster, tmp_path: Path) -> None:
@@ -180,7 +180,7 @@ async def test_join_that_broke_off_is_repeated_as_the_same_node(cluster: Cluster
     cluster.down = True
     with pytest.raises(Unavailable):
         await join(settings, cluster.token())
-    assert paths.joining.stat().st_mode & 0o777 == 0o600
+    assert paths.pending_join_file.stat().st_mode & 0o777 == 0o600
     cluster.down = False
     await join(settings, cluster.token())
     first, second = cluster.asked
@@ -199,8 +199,8 @@ async def test_join_is_refused_when_another_cluster_answers(cluster: Cluster, tm
 
 async def test_join_says_what_to_remove_when_its_state_is_damaged(cluster: Cluster, tmp_path: Path) -> None:
     settings, paths = other_node(tmp_path)
-    paths.joining.parent.mkdir(parents=True)
-    paths.joining.write_text('{"node_id": 1}')
+    paths.pending_join_file.parent.mkdir(parents=True)
+    paths.pending_join_file.write_text('{"node_id": 1}')
     with pytest.raises(Corrupt) as caught:
         await join(settings, cluster.token())
     assert "delete the file" in caught.value.hint

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from dwd.base.errors import Conflict, StorageFailed, Unavailable
-from dwd.base.ids import CONTROL_GROUP, DeviceId, GroupId, LayoutEpoch, NodeId, Stamp, stamp_of
+from dwd.base.ids import CONTROL_GROUP, DeviceId, GroupId, LayoutEpoch, NodeId, Stamp, stamp_from_unix_ms
 from dwd.blocks.placement.core.layout import decode_layout
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView
@@ -217,7 +217,7 @@ async def test_lost_race_for_a_layout_is_no_failure() -> None:
 
 def layouts(count: int, *, every_seconds: float = 100.0) -> tuple[LayoutRow, ...]:
     return tuple(
-        LayoutRow(epoch=LayoutEpoch(n), layout=b"", applied=stamp_of(int(1000 * every_seconds * n)))
+        LayoutRow(epoch=LayoutEpoch(n), layout=b"", applied=stamp_from_unix_ms(int(1000 * every_seconds * n)))
         for n in range(1, count + 1)
     )
 

@@ -285,7 +285,7 @@ async def test_node_does_not_start_until_an_interrupted_restore_is_repeated(node
         files = FaultyFiles(FILES)
         files.steps = steps
         await asyncio.gather(node.restore(files=files), return_exceptions=True)
-        if node.paths.owner.exists():
+        if node.paths.data_marker.exists():
             break
         with pytest.raises(SafetyRefused):
             search.require_nothing_to_restore(node.settings, FILES)

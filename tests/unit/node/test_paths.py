@@ -53,7 +53,7 @@ def test_data_of_another_node_or_cluster_is_refused_and_let_go(paths: Paths, oth
 )
 def test_damaged_or_later_marker_is_refused(paths: Paths, content: bytes, expected: type[DwError]) -> None:
     paths.data.mkdir()
-    paths.owner.write_bytes(content)
+    paths.data_marker.write_bytes(content)
     with pytest.raises(expected):
         claim(paths)
 
@@ -63,7 +63,7 @@ def test_directory_with_strange_files_is_refused_and_left_alone(paths: Paths) ->
     (paths.data / "holiday.jpg").write_bytes(b"x")
     with pytest.raises(StorageFailed, match=r"holiday\.jpg"):
         claim(paths)
-    assert not paths.owner.exists()
+    assert not paths.data_marker.exists()
 
 
 def test_directory_that_holds_only_devices_is_fresh(paths: Paths) -> None:

@@ -16,7 +16,7 @@ from dwd.node.gateway_workers.daemon.read_rounds import RoundServer
 from dwd.node.gateway_workers.messages import ROUND
 from dwd.node.gateway_workers.worker import read_rounds
 from dwd.node.gateway_workers.worker.read_rounds import RoundClient
-from dwd.node.processes.calls import IpcCall, log_defect
+from dwd.node.processes.calls import IpcCall, log_if_bug
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.tasks import Tasks
 
@@ -50,7 +50,7 @@ class Daemon:
 
 @pytest.fixture
 async def daemon() -> AsyncIterator[Daemon]:
-    async with Tasks("rounds", log_defect) as tasks:
+    async with Tasks("rounds", log_if_bug) as tasks:
         yield (daemon := Daemon(tasks))
     for carrier in daemon.sockets:
         carrier.cut()

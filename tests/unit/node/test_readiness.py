@@ -10,7 +10,7 @@ from dwd.base.ids import DeviceId, LayoutEpoch, NodeId
 from dwd.blocks.placement.core.placement import plan_layout
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView
 from dwd.meta.core.control.rows import DeviceState, NodeStanding
-from dwd.node.serving.readiness import why_draining, why_no_devices, why_no_space, why_not_placed
+from dwd.node.serving.readiness import why_draining, why_no_devices, why_no_space, why_not_in_layout
 from tests.unit.node.rows import device_row, node_row, topology
 
 OWN, OTHER = NodeId(1), NodeId(2)
@@ -37,9 +37,9 @@ def test_node_waits_for_a_layout_only_when_one_will_take_it_in() -> None:
         )
 
     layout = plan_layout([device(OTHER).to_layout_device()], epoch=LayoutEpoch(1))
-    assert why_not_placed(layout, [device(OWN), device(OTHER)], OWN)
-    assert not why_not_placed(layout, [device(OWN), device(OTHER)], OTHER)
-    assert not why_not_placed(layout, [device(OWN, writable=False), device(OTHER)], OWN)
+    assert why_not_in_layout(layout, [device(OWN), device(OTHER)], OWN)
+    assert not why_not_in_layout(layout, [device(OWN), device(OTHER)], OTHER)
+    assert not why_not_in_layout(layout, [device(OWN, writable=False), device(OTHER)], OWN)
 
 
 @pytest.mark.parametrize(

@@ -26,7 +26,14 @@ from dwd.node.data_dir.ownership import become_owner
 from dwd.node.data_dir.paths import lock_data_dir
 from dwd.node.identity import recover_identity as module
 from dwd.node.identity.recover_identity import RecoveredIdentity, recover_identity
-from dwd.node.identity.recoveries import KEPT_MAX, Recovery, audit, read_recoveries, record_recovery, recovered_since
+from dwd.node.identity.recoveries import (
+    KEPT_MAX,
+    Recovery,
+    audit_identity_recovery,
+    find_recovered_validity_start,
+    read_recoveries,
+    record_recovery,
+)
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.private_files import write_private
@@ -61,7 +68,7 @@ class Machine:
             self.recover(**how)
         assert caught.value.code == code
         assert (self.paths.identity / "node.pem").read_bytes() == before
-        assert not self.paths.recovered.exists()
+        assert not self.paths.identity_recovery_file.exists()
         assert "PRIVATE" not in str(caught.value)
         return caught.value
 
@@ -128,17 +135,17 @@ def test_a_certificate_for_a_day_is_made_and_recorded_when_it_had_run_out(machin
     assert told == done.recovery
     assert told.authority == authority_name(machine.authority.certificate)
     assert told.expired_unix_ms == int(before.not_valid_after_utc.timestamp() * 1000)
-    assert "PRIVATE" not in machine.paths.recovered.read_text()
+    assert "PRIVATE" not in machine.paths.identity_recovery_file.read_text()
     assert any("2030-03" in line for line in done.checked)
-    assert recovered_since(FILES, machine.paths, loaded.credential) == before.not_valid_before_utc
-    assert recovered_since(FILES, machine.paths, machine.identity.credential) is None
+    assert find_recovered_validity_start(FILES, machine.paths, loaded.credential) == before.not_valid_before_utc
+    assert find_recovered_validity_start(FILES, machine.paths, machine.identity.credential) is None
 
 
 def test_audit_trail_is_told_of_a_recovered_certificate_and_of_no_other(machine: Machine) -> None:
     machine.clock.advance(200 * DAY)
     done, trail = machine.recover(), MemoryAuditLog(machine.clock)
     for identity in (machine.identity, done.identity):
-        audit(FILES, machine.paths, identity.credential, trail)
+        audit_identity_recovery(FILES, machine.paths, identity.credential, trail)
     (act,) = trail.acts
     assert (act.action, act.certificate) == ("node:RecoverIdentity", done.recovery.serial)
 
@@ -213,7 +220,7 @@ def test_a_node_without_its_data_cannot_help_itself(machine: Machine) -> None:
     machine.clock.advance(200 * DAY)
     (machine.paths.groups / "group-0000000000000000" / "CURRENT").unlink()
     machine.refused(NotFound, "recover.no_control")
-    machine.paths.owner.unlink()
+    machine.paths.data_marker.unlink()
     machine.refused(NotFound, "recover.no_data")
 
 
@@ -239,7 +246,7 @@ def test_the_record_is_bounded_and_a_damaged_one_is_none(machine: Machine) -> No
     for _ in range(KEPT_MAX + 3):
         record_recovery(FILES, machine.paths, one)
     assert len(read_recoveries(FILES, machine.paths)) == KEPT_MAX
-    assert machine.paths.recovered.stat().st_mode & 0o077 == 0
+    assert machine.paths.identity_recovery_file.stat().st_mode & 0o077 == 0
     for damaged in (b"", b"{}", b"[1]", b'[{"user": "x"}]', json.dumps({"a": 1}).encode()):
-        machine.paths.recovered.write_bytes(damaged)
+        machine.paths.identity_recovery_file.write_bytes(damaged)
         assert read_recoveries(FILES, machine.paths) == ()

@@ -98,4 +98,4 @@ def test_a_removed_node_does_not_start_again(tmp_path: Path) -> None:
     assert str(paths.identity) in refused.value.hint
     assert "dwd join" in refused.value.hint
     require_not_removed(files, paths, SimpleNamespace(node_id=NodeId(7), cluster_id=CLUSTER))
-    assert json.loads(paths.removed.read_bytes())["told_by"] == f"{9:016x}"
+    assert json.loads(paths.removal_marker.read_bytes())["told_by"] == f"{9:016x}"

@@ -41,7 +41,7 @@ class Bench:
     async def marked(self, control: int, shard: int) -> int:
         self.versions.update({CONTROL_GROUP: control, SHARD: shard})
         await self.worker.work()
-        return read_marker(OsFiles(), self.paths.owner).version
+        return read_marker(OsFiles(), self.paths.data_marker).version
 
 
 async def test_marker_rises_with_the_first_group_and_falls_with_the_last(paths: Paths) -> None:
@@ -54,7 +54,7 @@ async def test_identity_follows_the_active_version_although_the_data_is_lost(pat
     bench = Bench(paths)
     await bench.marked(NOW, NOW)
     assert json.loads(bench.described.read_text())["format"] == f"2 (finalised at dwd {THIS_SERIES.name})"
-    paths.owner.unlink()
+    paths.data_marker.unlink()
     await Bench(paths).marked(SERIES[0].version, SERIES[0].version)
     assert json.loads(bench.described.read_text())["format"] == 1
 

@@ -16,7 +16,7 @@ from dwd.api.config import Gateway
 from dwd.node.gateway_workers.daemon.child import Child
 from dwd.node.gateway_workers.messages import WorkerReport
 from dwd.node.processes import supervisor as seats
-from dwd.node.processes.calls import log_defect
+from dwd.node.processes.calls import log_if_bug
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.observability.recent_lines import NewLines
 from dwd.runtime.tasks import Tasks
@@ -31,7 +31,7 @@ async def test_stop_does_not_wait_out_the_patience_for_a_silent_worker(monkeypat
     monkeypatch.setattr(seats, "HEARTBEAT_SECONDS", 0.001)
     child: Any = SimpleNamespace(heartbeat=heartbeat, gone=asyncio.Future(), leaving=False, pid=0, is_resting=bool)
     patient = Gateway().model_copy(update={"worker_silence_seconds": 10**9})
-    async with Tasks("pulses", log_defect) as tasks, asyncio.timeout(60):
+    async with Tasks("pulses", log_if_bug) as tasks, asyncio.timeout(60):
         seat: seats.WorkerProcess = seats.WorkerProcess(
             1, lambda: nullcontext(child), patient, lambda: None, clock=SystemClock(), tasks=tasks
         )

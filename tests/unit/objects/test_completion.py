@@ -10,7 +10,7 @@ import pytest
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import Stamp
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 from dwd.meta.core.shard.rows import PartRow
 from dwd.objects.completion import PARTS_A_PIECE, assemble_parts
 from dwd.objects.core.checksums import PARTS_A_PIECE as CRCS_A_PIECE
@@ -49,7 +49,7 @@ def test_largest_upload_is_completed_in_pieces(composite: bool) -> None:
     pieces = sum(1 for _ in assemble_parts(upload(composite=composite), wanted, stored, NO_CLAIM))
     combined = 0 if composite else (PARTS_MAX - 1) // CRCS_A_PIECE
     assert pieces == (PARTS_MAX - 1) // PARTS_A_PIECE + combined
-    made = finish(assemble_parts(upload(composite=composite), wanted, stored, NO_CLAIM))
+    made = run_to_completion(assemble_parts(upload(composite=composite), wanted, stored, NO_CLAIM))
     data = [str(number).encode() for number in stored]
     digests = b"".join(hashlib.md5(one).digest() for one in data)
     assert made.etag == f"{hashlib.md5(digests).hexdigest()}-{PARTS_MAX}"
@@ -77,5 +77,5 @@ def test_completion_is_refused_when_a_part_is_missing_out_of_order_or_another() 
         ((one, two), Claim(size=7), "objects.size_mismatch"),
     ):
         with pytest.raises(InvalidArgument) as caught:
-            finish(assemble_parts(upload(composite=False), parts, stored, claim))
+            run_to_completion(assemble_parts(upload(composite=False), parts, stored, claim))
         assert caught.value.code == code

@@ -12,7 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from dwd.base.errors import InvalidArgument
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 from dwd.objects.core.checksums import (
     checksum_text,
     composite_checksum,
@@ -92,13 +92,16 @@ def test_full_object_crc_equals_the_crc_of_all_bytes_when_combined_from_parts(pa
     whole = b"".join(parts)
     for kind, function in ((ChecksumKind.CRC32, zlib.crc32), (ChecksumKind.CRC32C, google_crc32c.value)):
         texts = [(base64.b64encode(function(p).to_bytes(4)).decode(), len(p)) for p in parts]
-        assert finish(full_object_checksum(kind, texts)).value == base64.b64encode(function(whole).to_bytes(4)).decode()
+        assert (
+            run_to_completion(full_object_checksum(kind, texts)).value
+            == base64.b64encode(function(whole).to_bytes(4)).decode()
+        )
 
 
 def test_crc64_combines_to_the_published_check_value_when_split() -> None:
     parts = (b"1234", b"56789")
     texts = [(base64.b64encode(table_update(0, p).to_bytes(8)).decode(), len(p)) for p in parts]
-    whole = base64.b64decode(finish(full_object_checksum(ChecksumKind.CRC64NVME, texts)).value)
+    whole = base64.b64decode(run_to_completion(full_object_checksum(ChecksumKind.CRC64NVME, texts)).value)
     assert whole.hex() == "ae8b14860a799888"
 
 

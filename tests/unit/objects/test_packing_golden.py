@@ -9,7 +9,7 @@ import zstandard
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from dwd.base.errors import VersionRefused
-from dwd.objects.core.packing import SEALED, ZSTD, PackedBlock, Packer, is_packed_type
+from dwd.objects.core.packing import SEALED, ZSTD, PackedBlock, Packer, is_already_compressed
 
 GOLDEN = Path(__file__).parent / "golden"
 PLAIN = b"".join(b"line %d of a golden block\n" % number for number in range(400))
@@ -61,4 +61,4 @@ def test_a_packing_that_is_not_known_is_refused_by_name() -> None:
     ],
 )
 def test_types_that_are_compressed_already_are_known(kind: str, encoding: str, packed: bool) -> None:
-    assert is_packed_type(kind, encoding) is packed
+    assert is_already_compressed(kind, encoding) is packed

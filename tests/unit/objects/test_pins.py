@@ -17,7 +17,7 @@ from dwd.blocks.pins import registry
 from dwd.blocks.pins.block_list import BlockList
 from dwd.blocks.pins.guard import PinGuard
 from dwd.blocks.pins.messages import PinAnswer, PinQuery
-from dwd.blocks.reader import locations
+from dwd.blocks.reader import locate_fragments
 from dwd.cluster.decommission import device_retire
 from dwd.cluster.decommission.downloads import wait_for_downloads
 from dwd.features.compliance.classification.disposal.erasure import wait_for_collector
@@ -256,7 +256,7 @@ async def test_retirement_waits_for_downloads_and_by_force_only_if_it_would_cut_
     job, topology = AsyncMock(wait=AsyncMock(side_effect=TimeoutError)), site.tiered.gc._topology
     survey = Mock(meta=site.meta, topology=topology, clock=CLOCK, ask_pins=site.pins.report_pins)
     (pin,) = site.pins.active
-    devices = tuple(locations(topology, pin._extents[0].owned.stored).values())
+    devices = tuple(locate_fragments(topology, pin._extents[0].owned.stored).values())
     await wait_for_downloads(job, survey, devices[:1], forced=True)
     with pytest.raises(TimeoutError):
         await wait_for_downloads(job, survey, devices, forced=True)

@@ -287,4 +287,4 @@ async def test_block_list_is_shared_when_a_slow_crowd_reads_one_object(node: Obj
             assert stored.startswith(await anext(chunks))
     assert first.extents is second.extents
     different = (first.extents[0],) * BLOCKS
-    assert held.share_blocks(different) is different
+    assert held.deduplicate_block_list(different) is different

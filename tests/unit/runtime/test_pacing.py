@@ -78,23 +78,23 @@ def test_figures_are_refused_when_not_positive(rate: float, burst: float) -> Non
 
 def test_pause_is_proportional_when_work_is_steady() -> None:
     pacer = Pacer(2.0)
-    assert [pacer.pause_after(0.1) for _ in range(5)] == pytest.approx([0.2] * 5)
+    assert [pacer.compute_pause(0.1) for _ in range(5)] == pytest.approx([0.2] * 5)
 
 
 def test_pauses_grow_when_the_machine_slows_down() -> None:
     pacer = Pacer(2.0)
-    before = pacer.pause_after(0.1)
-    grown = [pacer.pause_after(1.0) for _ in range(30)]
+    before = pacer.compute_pause(0.1)
+    grown = [pacer.compute_pause(1.0) for _ in range(30)]
     assert grown == sorted(grown)
     assert before < grown[0] < grown[-1] == pytest.approx(2.0, rel=0.01)
 
 
 def test_pause_is_bounded_when_work_took_very_long() -> None:
-    assert Pacer(100.0).pause_after(3600) == PAUSE_SECONDS_MAX
+    assert Pacer(100.0).compute_pause(3600) == PAUSE_SECONDS_MAX
 
 
 def test_pause_is_none_when_pace_is_zero() -> None:
-    assert Pacer(0.0).pause_after(10) == 0.0
+    assert Pacer(0.0).compute_pause(10) == 0.0
 
 
 @pytest.mark.parametrize("pace", [-0.1, 1_000.5, float("nan")])

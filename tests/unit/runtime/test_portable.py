@@ -196,9 +196,9 @@ def test_publishing_never_replaces_a_file(tmp_path: Path, monkeypatch: pytest.Mo
         monkeypatch.setattr(os, "link", failing(errno.EPERM))
     for name in ("first", "second"):
         (tmp_path / name).write_text(name)
-    portable.publish(tmp_path / "first", tmp_path / "target")
+    portable.link_or_rename(tmp_path / "first", tmp_path / "target")
     with pytest.raises(FileExistsError):
-        portable.publish(tmp_path / "second", tmp_path / "target")
+        portable.link_or_rename(tmp_path / "second", tmp_path / "target")
     assert (tmp_path / "target").read_text() == "first"
 
 

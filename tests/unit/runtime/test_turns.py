@@ -8,7 +8,7 @@ from contextlib import suppress
 
 import pytest
 
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 from dwd.runtime.turns import TURNS_FOR_OTHERS, run_in_steps
 
 
@@ -24,7 +24,7 @@ def counting(pieces: int, done: list[str], name: str = "a") -> Generator[None, N
 
 async def test_result_comes_back_when_the_work_is_done() -> None:
     done: list[str] = []
-    assert await run_in_steps(counting(3, done)) == "aa" == finish(counting(3, []))
+    assert await run_in_steps(counting(3, done)) == "aa" == run_to_completion(counting(3, []))
     assert done == ["a", "a", "a", "a closed"]
 
 

@@ -44,7 +44,7 @@ def change_settings(
             if plan.changes
             else "nothing to change: the settings already have these values"
         )
-        sink.value(as_document(plan), "\n".join((*_describe_plan(plan), last)))
+        sink.print_result(as_document(plan), "\n".join((*_describe_plan(plan), last)))
         return
     asks = bool(question or plan.dangers)
     if asks:
@@ -52,7 +52,7 @@ def change_settings(
         confirm(question or "Continue?", yes=yes)
         request.if_version = plan.base_version
     applied = client.change(client.settings.ChangeSettings, request)
-    sink.value(
+    sink.print_result(
         as_document(applied), "\n".join((*(() if asks else _describe_plan(applied)), *_describe_outcome(applied)))
     )
 
@@ -62,7 +62,7 @@ def format_scoped_name(name: str, scope: str) -> str:
     return f"{name} for {scope}" if scope else name
 
 
-def node_lines(nodes: Iterable[settings_pb2.SettingOnNode]) -> Iterator[str]:
+def describe_lagging_nodes(nodes: Iterable[settings_pb2.SettingOnNode]) -> Iterator[str]:
     """Yields a line for each node that does not use the expected value, with the reason."""
     lagging = list(nodes)
     for entry in lagging[:NODES_NAMED]:
@@ -90,7 +90,7 @@ def _describe_outcome(applied: settings_pb2.SettingsChange) -> Iterator[str]:
     )
     if applied.pending:
         yield f"{summary}; confirmed by {applied.nodes - len(applied.pending)} of {counted(applied.nodes, 'node')}"
-        yield from node_lines(applied.pending)
+        yield from describe_lagging_nodes(applied.pending)
         yield "Pending nodes apply the change when they hear from the cluster; check with `dwctl settings explain`."
     else:
         yield f"{summary}; in effect on {counted(applied.nodes, 'node')}" if applied.nodes else summary

@@ -14,13 +14,13 @@ from dwctl.commands.cluster.settings.changes import (
     IfVersionOption,
     ReasonOption,
     change_settings,
+    describe_lagging_nodes,
     format_scoped_name,
-    node_lines,
 )
 from dwctl.jobs import DryRunFlag
 from dwctl.output import Output
 from dwctl.session import Client, YesFlag, as_document
-from dwctl.tables import Column, table, when
+from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.units import counted
@@ -70,7 +70,7 @@ def get(client: Client, sink: Output, setting: SettingArgument, scope: Scope = S
         raise InvalidArgument("settings.unknown", "the setting name is empty", hint="run `dwctl settings list`")
     request = client.settings_pb.ListClusterSettingsRequest(name=setting, **asdict(scope))
     reply = client.ask(client.settings.ListClusterSettings, request)
-    sink.value({**as_document(reply.settings[0]), "version": reply.version}, reply.settings[0].value)
+    sink.print_result({**as_document(reply.settings[0]), "version": reply.version}, reply.settings[0].value)
 
 
 @app.command(
@@ -121,7 +121,7 @@ def explain(client: Client, sink: Output, setting: SettingArgument, scope: Scope
     """Show a setting's value, source and effect. Also shows when it last changed and whether every node uses it."""
     request = client.settings_pb.ExplainSettingRequest(name=setting, **asdict(scope))
     explanation = client.ask(client.settings.ExplainSetting, request)
-    sink.value(as_document(explanation), "\n".join(explanation_lines(explanation)))
+    sink.print_result(as_document(explanation), "\n".join(explanation_lines(explanation)))
 
 
 @app.command(epilog="Example: dwctl settings history; dwctl settings history heal.pace")
@@ -146,7 +146,7 @@ def history(
     rows = [
         (
             str(version.version),
-            when(version.changed_unix_ms),
+            format_utc(version.changed_unix_ms),
             version.by,
             version.reason or "-",
             f"{format_scoped_name(change.name, change.scope)}: {change.before or 'unset'} -> {change.after or 'unset'}",
@@ -204,7 +204,7 @@ def explanation_lines(found: settings_pb2.SettingExplanation) -> Iterator[str]:
     behind = [entry for entry in found.nodes if entry.state != "current"]
     confirmed = f"{len(found.nodes) - len(behind)} of {counted(len(found.nodes), 'node')}"
     yield f"in effect  {'not everywhere' if behind else 'yes'}: confirmed by {confirmed}"
-    yield from node_lines(behind)
+    yield from describe_lagging_nodes(behind)
 
 
 def _parse_pairs(words: list[str]) -> list[tuple[str, str]]:
@@ -224,5 +224,7 @@ def _describe_source(source: str, tier: str) -> str:
 
 def _describe_last_change(explanation: settings_pb2.SettingExplanation) -> str:
     if explanation.since_version:
-        return f"{when(explanation.since_unix_ms)}, version {explanation.since_version}, by {explanation.since_by}"
-    return when(explanation.since_unix_ms) if explanation.since_unix_ms else "the start of the retained history"
+        return (
+            f"{format_utc(explanation.since_unix_ms)}, version {explanation.since_version}, by {explanation.since_by}"
+        )
+    return format_utc(explanation.since_unix_ms) if explanation.since_unix_ms else "the start of the retained history"

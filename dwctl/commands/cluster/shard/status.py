@@ -9,7 +9,7 @@ import typer
 
 from dwctl.output import Output
 from dwctl.session import GROUP_MAX, Client, as_document
-from dwctl.tables import Column, Table, table, when
+from dwctl.tables import Column, Table, format_utc, table
 from dwd.base.units import counted, format_bytes, format_duration, natural_sort_key
 
 if TYPE_CHECKING:
@@ -49,7 +49,7 @@ def list_(client: Client, sink: Output) -> None:
 def show(client: Client, sink: Output, shard: ShardArgument) -> None:
     """Show a shard's key range, members, size, load and best split point."""
     reply = client.ask(client.shards.ShowShard, client.shards_pb.ShowShardRequest(shard=shard))
-    sink.value(as_document(reply), "\n".join(f"{name:<10}{text}" for name, text in _describe_shard(reply)))
+    sink.print_result(as_document(reply), "\n".join(f"{name:<10}{text}" for name, text in _describe_shard(reply)))
 
 
 @app.command(epilog="Example: dwctl shard hot; dwctl shard hot 1 --limit 100")
@@ -89,13 +89,13 @@ def history(
     request = client.shards_pb.ListShardDecisionsRequest(shard=shard, limit=limit)
     reply = client.ask(client.shards.ListShardDecisions, request)
     if sink.on_terminal and reply.decisions:
-        sink.value(
+        sink.print_result(
             as_document(reply), "\n\n".join("\n".join(_describe_decision(decision)) for decision in reply.decisions)
         )
         return
     rows = (
         (
-            when(decision.unix_ms),
+            format_utc(decision.unix_ms),
             str(decision.shard),
             decision.mode,
             decision.seen,
@@ -124,7 +124,7 @@ def forecast(client: Client, sink: Output, shard: AnyShardArgument = None) -> No
     """
     reply = client.ask(client.shards.ForecastShards, client.shards_pb.ForecastShardsRequest(shard=shard))
     if not reply.shards:
-        sink.value(as_document(reply), f"no forecast yet: the first one is due within {reply.window_seconds} s")
+        sink.print_result(as_document(reply), f"no forecast yet: the first one is due within {reply.window_seconds} s")
         return
     acts = "splits shards before they reach it" if reply.mode == "predictive" else "does not act on forecasts"
     lines = (
@@ -176,7 +176,7 @@ def _describe_shard(reply: shards_pb2.ShowShardReply) -> Iterator[tuple[str, str
 
 
 def _describe_decision(decision: shards_pb2.ShardDecision) -> Iterator[str]:
-    yield f"{when(decision.unix_ms)}  shard {decision.shard}, {decision.mode} mode"
+    yield f"{format_utc(decision.unix_ms)}  shard {decision.shard}, {decision.mode} mode"
     yield f"  observed: {decision.seen}"
     yield from (f"  considered: {remark}" for remark in decision.considered)
     yield f"  decision: {decision.chosen}" + (f" (job {decision.job})" if decision.job else "")
@@ -205,7 +205,7 @@ def _build_checks_table(checks: list[shards_pb2.ForecastCheck]) -> Table:
         "checks",
         columns,
         (
-            (when(check.unix_ms), format_operation_rate(check.forecast), format_operation_rate(check.actual))
+            (format_utc(check.unix_ms), format_operation_rate(check.forecast), format_operation_rate(check.actual))
             for check in checks
         ),
     )

@@ -12,7 +12,7 @@ from dwctl.commands.features.alerting.outbox import STALE, deliveries_table
 from dwctl.credentials import now_unix_ms
 from dwctl.output import Output
 from dwctl.session import Client, as_document
-from dwctl.tables import Column, Table, table, when
+from dwctl.tables import Column, Table, format_utc, table
 from dwd.base.escaping import escape_invisible
 from dwd.base.instants import parse_since
 from dwd.base.manual import help_command
@@ -62,7 +62,7 @@ def show(
     if reply.deliveries and not sink.as_json:
         sink.page(lines, [deliveries_table(reply.deliveries)], as_document(reply))
     else:
-        sink.value(as_document(reply), "\n".join(lines))
+        sink.print_result(as_document(reply), "\n".join(lines))
     if reply.stale:
         sink.note(STALE)
 
@@ -117,13 +117,21 @@ def alerts_table(alerts: Iterable[alerts_pb2.AlertInfo]) -> Table:
         _WHAT,
     )
     rows = (
-        (a.id or "-", a.severity, state_of(a), when(a.since_unix_ms), a.rule, a.muted_by or "-", a.summary)
+        (
+            a.id or "-",
+            a.severity,
+            format_alert_state(a),
+            format_utc(a.since_unix_ms),
+            a.rule,
+            a.muted_by or "-",
+            a.summary,
+        )
         for a in alerts
     )
     return table("alerts", columns, rows)
 
 
-def state_of(alert: alerts_pb2.AlertInfo) -> str:
+def format_alert_state(alert: alerts_pb2.AlertInfo) -> str:
     return "muted" if alert.muted_by and alert.state == "firing" else alert.state
 
 
@@ -155,7 +163,7 @@ def _describe_alert(reply: alerts_pb2.GetAlertReply) -> Iterator[str]:
 
 
 def _format_moment(unix_ms: int, by: str = "") -> str:
-    return when(unix_ms) + (f" by {by}" if by else "") if unix_ms else ""
+    return format_utc(unix_ms) + (f" by {by}" if by else "") if unix_ms else ""
 
 
 def _build_history_table(alerts: Iterable[alerts_pb2.AlertInfo]) -> Table:
@@ -173,7 +181,7 @@ def _build_history_table(alerts: Iterable[alerts_pb2.AlertInfo]) -> Table:
     )
     rows = (
         (
-            *(a.id, when(a.fired_unix_ms), a.severity, a.rule),
+            *(a.id, format_utc(a.fired_unix_ms), a.severity, a.rule),
             *(format_delay(a, a.acknowledged_unix_ms), format_delay(a, a.resolved_unix_ms), a.summary),
         )
         for a in alerts

@@ -10,7 +10,7 @@ from dwctl.commands.objects.remote import AuthorityOption, read_authority
 from dwctl.output import Output, confirm
 from dwctl.remote_keys import read_option_secret
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
-from dwctl.tables import Column, table, when
+from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import InvalidArgument
 from dwd.base.exits import Exit
 from dwd.base.units import format_duration
@@ -111,7 +111,7 @@ def add(
     )
     added = client.change(client.alert_channels.AddAlertChannel, request)
     text = f"channel {added.name} sends {_describe_routing(added)} to {added.endpoint}"
-    sink.value(as_document(added), f"{text}\nnext: dwctl alert test {added.name}")
+    sink.print_result(as_document(added), f"{text}\nnext: dwctl alert test {added.name}")
 
 
 @app.command("list", epilog="Example: dwctl alert channels list")
@@ -146,9 +146,9 @@ def show(client: Client, sink: Output, name: NameArgument) -> None:
         "from": email.sender,
         "to": ", ".join(email.recipients),
         "user": email.user,
-        "changed": f"{when(channel.changed_unix_ms)} by {channel.changed_by}",
+        "changed": f"{format_utc(channel.changed_unix_ms)} by {channel.changed_by}",
     }
-    sink.value(as_document(channel), "\n".join(f"{key:<12}{text}" for key, text in facts.items() if text))
+    sink.print_result(as_document(channel), "\n".join(f"{key:<12}{text}" for key, text in facts.items() if text))
 
 
 @app.command(epilog="Example: dwctl alert channels remove pager --yes")
@@ -157,7 +157,7 @@ def remove(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
     confirm(f"Remove channel {name} and its secrets? It will receive no more alerts.", yes=yes, name=name)
     request = client.alert_channels_pb.RemoveAlertChannelRequest(name=name)
     client.change(client.alert_channels.RemoveAlertChannel, request)
-    sink.value({"removed": name}, f"removed channel {name}")
+    sink.print_result({"removed": name}, f"removed channel {name}")
     sink.note("open incidents at the vendor stay open; resolve them there")
 
 

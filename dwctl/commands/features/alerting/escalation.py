@@ -65,7 +65,7 @@ def set_(
 def remove(client: Client, sink: Output, policy: PolicyArgument) -> None:
     """Remove an escalation policy. Removing `default` restores the built-in policy."""
     client.change(client.alerts.RemoveEscalation, client.alerts_pb.RemoveEscalationRequest(name=policy))
-    sink.value({"removed": policy}, f"removed policy {policy}")
+    sink.print_result({"removed": policy}, f"removed policy {policy}")
 
 
 def _parse_step(text: str) -> dict[str, Any]:

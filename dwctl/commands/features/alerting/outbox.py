@@ -9,8 +9,8 @@ import typer
 
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
-from dwctl.tables import Column, Table, table, when
-from dwd.base.units import counted, first_few
+from dwctl.tables import Column, Table, format_utc, table
+from dwd.base.units import counted, join_first_few
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import alerts_pb2
@@ -39,7 +39,7 @@ def retry(client: Client, sink: Output, deliveries: DeliveriesArgument = None, c
     """Retry notifications now, including dead letters."""
     request = client.alerts_pb.ChangeDeliveriesRequest(ids=deliveries, channel=channel)
     reply = client.change(client.alerts.RetryDeliveries, request)
-    sink.value(as_document(reply), f"retrying {first_few(reply.ids)}" if reply.ids else "nothing to retry")
+    sink.print_result(as_document(reply), f"retrying {join_first_few(reply.ids)}" if reply.ids else "nothing to retry")
 
 
 @app.command(epilog="Example: dwctl alert outbox drop d42")
@@ -51,11 +51,11 @@ def drop(
     yes: YesFlag = False,
 ) -> None:
     """Delete dead letters without sending them."""
-    which = first_few(deliveries) if deliveries else f"all dead letters{f' of {channel}' if channel else ''}"
+    which = join_first_few(deliveries) if deliveries else f"all dead letters{f' of {channel}' if channel else ''}"
     confirm(f"Delete {which}? These notifications will never be sent.", yes=yes)
     request = client.alerts_pb.ChangeDeliveriesRequest(ids=deliveries, channel=channel)
     reply = client.change(client.alerts.DropDeliveries, request)
-    sink.value(as_document(reply), f"deleted {counted(len(reply.ids), 'dead letter')}")
+    sink.print_result(as_document(reply), f"deleted {counted(len(reply.ids), 'dead letter')}")
 
 
 def deliveries_table(deliveries: Iterable[alerts_pb2.DeliveryInfo]) -> Table:
@@ -72,7 +72,7 @@ def deliveries_table(deliveries: Iterable[alerts_pb2.DeliveryInfo]) -> Table:
     rows = (
         (
             *(entry.id, entry.channel, entry.action, "dead" if entry.dead else "waiting", str(entry.attempts)),
-            *(when(entry.due_unix_ms), entry.title, entry.error or "-"),
+            *(format_utc(entry.due_unix_ms), entry.title, entry.error or "-"),
         )
         for entry in deliveries
     )

@@ -107,7 +107,7 @@ def _print(sink: Output, rule: alerts_pb2.AlertRuleInfo) -> None:
         "suggested action": rule.command,
     }
     lines = [f"{rule.name} ({rule.severity}, {_format_state(rule)})", *(f"  {k}: {v}" for k, v in facts.items() if v)]
-    sink.value(as_document(rule), "\n".join(lines))
+    sink.print_result(as_document(rule), "\n".join(lines))
 
 
 def _format_state(rule: alerts_pb2.AlertRuleInfo) -> str:

@@ -9,7 +9,7 @@ import typer
 from dwctl.credentials import now_unix_ms
 from dwctl.output import Output
 from dwctl.session import Client, as_document
-from dwctl.tables import Column, table, when
+from dwctl.tables import Column, format_utc, table
 from dwd.base.instants import explain_parsed_time, parse_time
 from dwd.base.quantities import parse_duration
 from dwd.base.units import counted, format_instant
@@ -34,7 +34,13 @@ def list_(client: Client, sink: Output) -> None:
     rows = (
         (
             *(entry.id or "-", " ".join(entry.matchers) or "all", "maintenance" if entry.maintenance else "silence"),
-            *(when(entry.starts_unix_ms), when(entry.ends_unix_ms), str(entry.alerts), entry.author, entry.comment),
+            *(
+                format_utc(entry.starts_unix_ms),
+                format_utc(entry.ends_unix_ms),
+                str(entry.alerts),
+                entry.author,
+                entry.comment,
+            ),
         )
         for entry in reply.silences
     )
@@ -63,13 +69,13 @@ def add(
     seconds = min(parse_duration(duration), 1 << 31)
     starts = parse_time(start, now_unix_ms(), ahead=True, code="silence.start") if start else 0
     if note := explain_parsed_time("--from", start, format_instant(starts)):
-        sink.for_question().note(note)
+        sink.for_prompt().note(note)
     request = client.alerts_pb.AddSilenceRequest(
         matchers=matchers, seconds=seconds, starts_unix_ms=starts, comment=comment, maintenance=maintenance
     )
     added = client.change(client.alerts.AddSilence, request)
-    span = f"from {when(added.starts_unix_ms)} until {when(added.ends_unix_ms)}"
-    sink.value(
+    span = f"from {format_utc(added.starts_unix_ms)} until {format_utc(added.ends_unix_ms)}"
+    sink.print_result(
         as_document(added), f"silence {added.id} applies {span}; it matches {counted(added.alerts, 'open alert')}"
     )
 
@@ -78,4 +84,4 @@ def add(
 def end(client: Client, sink: Output, silence: Annotated[str, typer.Argument(help="A silence ID such as s3.")]) -> None:
     """Expire a silence now. The alerts that it muted are sent."""
     ended = client.change(client.alerts.EndSilence, client.alerts_pb.EndSilenceRequest(id=silence))
-    sink.value(as_document(ended), f"silence {ended.id} has expired")
+    sink.print_result(as_document(ended), f"silence {ended.id} has expired")

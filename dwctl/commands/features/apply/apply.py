@@ -11,7 +11,7 @@ from dwctl.commands.features.apply.plan import PLAN_SECONDS, FilesOption, PruneF
 from dwctl.output import Output, confirm, print_line
 from dwctl.session import Client, YesFlag, as_document
 from dwd.base.errors import DwError, OutcomeUnknown
-from dwd.base.units import counted, first_few
+from dwd.base.units import counted, join_first_few
 
 EXAMPLE = "Example: dwctl apply --filename cluster.yaml"
 
@@ -36,7 +36,7 @@ def apply(
     plan = client.ask(client.cluster_file.PlanClusterFile, request, seconds=PLAN_SECONDS)
     files.raise_problems(plan.problems)
     if dry_run or not plan.changes:
-        sink.value({**as_document(plan), "applied": False}, format_plan(plan))
+        sink.print_result({**as_document(plan), "applied": False}, format_plan(plan))
         if dry_run:
             sink.note("dry run: nothing was changed")
         return
@@ -51,7 +51,7 @@ def apply(
             or {*change.before} - {*change.after}
         ]
         if losing:
-            names = first_few(f"{change.section}/{change.name}" for change in losing)
+            names = join_first_few(f"{change.section}/{change.name}" for change in losing)
             confirm(f"Prune {names}?", yes=yes)
         request.plan_hash = plan.hash
     shown_notes = set(plan.notes)
@@ -66,4 +66,4 @@ def apply(
     files.raise_problems(plan.problems)
     for note in sorted(set(plan.notes) - shown_notes):
         sink.note(f"warning: {note}")
-    sink.value({**as_document(plan), "applied": True}, f"applied {counted(len(plan.changes), 'change')}")
+    sink.print_result({**as_document(plan), "applied": True}, f"applied {counted(len(plan.changes), 'change')}")

@@ -30,6 +30,6 @@ def diff(client: Client, sink: Output, filename: FilesOption, prune: PruneFlag =
         sink.error(error)
         raise typer.Exit(Exit.UNAVAILABLE) from error
     files.raise_problems(plan.problems)
-    sink.value(as_document(plan), format_plan(plan))
+    sink.print_result(as_document(plan), format_plan(plan))
     if plan.changes:
         raise typer.Exit(Exit.FAILED)

@@ -30,6 +30,6 @@ def export(
     for note in reply.notes:
         print_stderr(f"note: {note}\n")
     if sink.as_json:
-        sink.value(document, "")
+        sink.print_result(document, "")
     else:
         print_exact(format_yaml(document, ascii_only=sys.stdout.encoding != "utf-8"), end="")

@@ -13,7 +13,7 @@ import typer
 
 from dwctl.commands.features.audit import filters
 from dwctl.commands.features.audit.records import STALE
-from dwctl.files import convert_file_errors, replace_atomically, write_whole
+from dwctl.files import convert_file_errors, replace_atomically, write_atomically
 from dwctl.output import Output, print_bytes, print_stderr
 from dwctl.session import Client, ContextOption, admin
 from dwd.base.errors import InvalidArgument
@@ -85,7 +85,7 @@ def prove(
         request = client.audit_pb.ProveRecordRequest(sequence=record)
         reply = client.ask(client.audit.ProveRecord, request, seconds=PROOF_SECONDS)
     with convert_file_errors(file):
-        write_whole(file, reply.proof, mode=0o600)
+        write_atomically(file, reply.proof, mode=0o600)
     fields = {"file": str(file), "record": record}
     _print_summary(sink, fields, f"the proof of record {record}", with_verifier=with_verifier)
 
@@ -112,6 +112,6 @@ def _print_summary(sink: Output, fields: dict[str, Any], what: str, *, with_veri
     verifier = file.with_name(VERIFIER)
     if with_verifier:
         with convert_file_errors(verifier):
-            write_whole(verifier, files("dwd.base.formats.audit").joinpath("verifier.py").read_text())
+            write_atomically(verifier, files("dwd.base.formats.audit").joinpath("verifier.py").read_text())
         summary += f"\nverify it with `python {verifier} {file} --key KEY`; `dwctl audit key` prints the key"
-    sink.value({**fields, "verifier": str(verifier) if with_verifier else ""}, summary)
+    sink.print_result({**fields, "verifier": str(verifier) if with_verifier else ""}, summary)

@@ -12,7 +12,7 @@ from dwctl import live_view
 from dwctl.commands.features.audit import filters
 from dwctl.output import Output
 from dwctl.session import Client, ContextOption, admin, as_document
-from dwctl.tables import Column, Table, table, when
+from dwctl.tables import Column, Table, format_utc, table
 from dwd.base.errors import DwError, NotFound
 from dwd.base.escaping import escape_invisible
 from dwd.base.units import format_instant
@@ -60,7 +60,7 @@ def show(sink: Output, record: filters.SequenceArgument, context: ContextOption 
         raise NotFound("audit.no_such_record", f"audit record {record} not found", hint="see `dwctl audit query`")
     document = as_document(page.records[0])
     texts = (f"  {name}: {escape_invisible(text)}" for name, text in document.items() if text and isinstance(text, str))
-    sink.value(document, "\n".join([f"record {record}, at {format_instant(document['unix_ms'])}", *texts]))
+    sink.print_result(document, "\n".join([f"record {record}, at {format_instant(document['unix_ms'])}", *texts]))
 
 
 def tail(
@@ -119,7 +119,7 @@ def _follow(context: str | None, conditions: dict[str, Any], cursor: int, sink: 
 
 def _print_each(records: Iterable[audit_pb2.AuditRecord], sink: Output) -> None:
     for record in records:
-        sink.value(as_document(record), "  ".join(map(escape_invisible, _format_row(record))))
+        sink.print_result(as_document(record), "  ".join(map(escape_invisible, _format_row(record))))
 
 
 def _build_table(records: Iterable[audit_pb2.AuditRecord]) -> Table:
@@ -140,7 +140,7 @@ def _format_row(record: audit_pb2.AuditRecord) -> tuple[str, ...]:
     )
     return (
         str(record.sequence),
-        when(record.unix_ms),
+        format_utc(record.unix_ms),
         record.user or record.credential or "-",
         record.address or "-",
         what,

@@ -12,7 +12,7 @@ from dwctl.commands.features.audit.records import STALE
 from dwctl.files import convert_file_errors
 from dwctl.output import Output, confirm
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
-from dwctl.tables import Column, table, when
+from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import InvalidArgument
 from dwd.base.user_files import read_keys
 
@@ -35,7 +35,9 @@ _ANCHOR_COLUMNS = (
 def status(client: Client, sink: Output) -> None:
     """Show how much of the audit log is signed, archived and anchored."""
     reply = client.ask(client.audit.GetAuditStatus, client.audit_pb.GetAuditStatusRequest())
-    rows = ((a.name, a.kind, a.place, str(a.root), when(a.anchored_unix_ms), a.error or "-") for a in reply.anchors)
+    rows = (
+        (a.name, a.kind, a.place, str(a.root), format_utc(a.anchored_unix_ms), a.error or "-") for a in reply.anchors
+    )
     sink.page(_describe_status(reply), [table("anchors", _ANCHOR_COLUMNS, rows)], as_document(reply))
     if reply.stale:
         sink.note(STALE)
@@ -44,14 +46,14 @@ def status(client: Client, sink: Output) -> None:
 def key(client: Client, sink: Output) -> None:
     """Print the public key of the audit log. Give it to auditors once, separately from any export."""
     reply = client.ask(client.audit.GetAuditStatus, client.audit_pb.GetAuditStatusRequest())
-    sink.value({"public_key": reply.public_key}, reply.public_key)
+    sink.print_result({"public_key": reply.public_key}, reply.public_key)
 
 
 def rotate_key(client: Client, sink: Output, yes: YesFlag = False) -> None:
     """Rotate the signing key of the audit log. After a security breach, run `dwctl keyring rotate` first."""
     confirm("Rotate the audit log signing key? Auditors will need the new key for all later exports.", yes=yes)
     reply = client.change(client.audit.RotateAuditKey, client.audit_pb.RotateAuditKeyRequest())
-    sink.value(as_document(reply), f"the new key is {reply.public_key}; give it to your auditors")
+    sink.print_result(as_document(reply), f"the new key is {reply.public_key}; give it to your auditors")
 
 
 def restart(
@@ -66,7 +68,7 @@ def restart(
     confirm("Discard the records that were not archived, and start a new audit log?", yes=yes)
     request = client.audit_pb.RestartAuditRequest(reason=reason)
     reply = client.change(client.audit.RestartAudit, request, seconds=RESTART_SECONDS)
-    sink.value(as_document(reply), "started a new audit log; its audit:TrailRestarted record documents the gap")
+    sink.print_result(as_document(reply), "started a new audit log; its audit:TrailRestarted record documents the gap")
 
 
 def seal(sink: Output, context: ContextOption = None) -> None:
@@ -81,7 +83,7 @@ def seal(sink: Output, context: ContextOption = None) -> None:
             progress.update(task, completed=reply.sealed, total=reply.through)
             reply = client.change(client.audit.SealAudit, client.audit_pb.SealAuditRequest(through=reply.through))
     text = f"all records up to {reply.sealed} are archived in bucket {reply.bucket}"
-    sink.value(as_document(reply), text if reply.sealed else "there are no audit records to archive")
+    sink.print_result(as_document(reply), text if reply.sealed else "there are no audit records to archive")
 
 
 def hold(
@@ -104,7 +106,7 @@ def hold(
     reply = client.change(client.audit.HoldAudit, client.audit_pb.HoldAuditRequest(reason=reason))
     text = "the audit log is under legal hold" if reason else "the legal hold is released"
     following = "; run `dwctl audit status` to see when all segments are updated" if reply.relocking else ""
-    sink.value(as_document(reply), text + following)
+    sink.print_result(as_document(reply), text + following)
 
 
 def add_anchor(
@@ -129,14 +131,14 @@ def add_anchor(
             authority = read_keys(ca)
     request = client.audit_pb.AddAnchorRequest(name=name, kind=kind, place=place, authority=authority)
     anchor = client.change(client.audit.AddAnchor, request, seconds=ANCHOR_SECONDS)
-    sink.value(as_document(anchor), f"anchor {name} stores root {anchor.root}")
+    sink.print_result(as_document(anchor), f"anchor {name} stores root {anchor.root}")
 
 
 def remove_anchor(client: Client, sink: Output, name: NameArgument, yes: YesFlag = False) -> None:
     """Stop using an anchor. Its stored roots are not deleted, but `dwctl audit verify` no longer checks them."""
     confirm(f"Stop anchoring the audit log at {name}?", yes=yes)
     client.change(client.audit.RemoveAnchor, client.audit_pb.RemoveAnchorRequest(name=name))
-    sink.value({"name": name}, f"removed anchor {name}")
+    sink.print_result({"name": name}, f"removed anchor {name}")
 
 
 def _describe_status(reply: audit_pb2.AuditStatus) -> Iterator[str]:
@@ -152,4 +154,6 @@ def _describe_status(reply: audit_pb2.AuditStatus) -> Iterator[str]:
         yield "locks:     being updated, one segment at a time"
     yield from (f"space:     {shortage}" for shortage in reply.shortages)
     yield f"key:       {reply.public_key}"
-    yield from (f"old key:   {former.public_key}, until {when(former.retired_unix_ms)}" for former in reply.former_keys)
+    yield from (
+        f"old key:   {former.public_key}, until {format_utc(former.retired_unix_ms)}" for former in reply.former_keys
+    )

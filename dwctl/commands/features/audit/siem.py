@@ -10,7 +10,7 @@ from dwctl.commands.objects.remote import AuthorityOption, read_authority
 from dwctl.output import Output, confirm
 from dwctl.remote_keys import read_option_secret
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
-from dwctl.tables import Column, table, when
+from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import InvalidArgument
 from dwd.base.exits import Exit
 
@@ -95,7 +95,7 @@ def add(
         f"sink {info.name} at {info.endpoint} receives {_describe_filter(info)} records, "
         f"starting at record {info.next_sequence}"
     )
-    sink.value(as_document(info), f"{text}\nnext: dwctl security siem test {info.name}")
+    sink.print_result(as_document(info), f"{text}\nnext: dwctl security siem test {info.name}")
     if info.message_bytes_max:
         sink.note(f"messages are truncated to {info.message_bytes_max:,} bytes; see --max-message-bytes")
     if kind in {"syslog", "cef"}:
@@ -120,7 +120,7 @@ def list_(client: Client, sink: Output) -> None:
     out.table(table("sinks", columns, map(_format_row, reply.sinks)), as_document(reply))
     for info in reply.sinks:
         if info.failure:
-            out.note(f"{info.name} has been failing since {when(info.failing_since_unix_ms)}: {info.failure}")
+            out.note(f"{info.name} has been failing since {format_utc(info.failing_since_unix_ms)}: {info.failure}")
     if not reply.sinks:
         out.note("no sinks are configured; see `dwctl security siem add --help`")
 
@@ -130,7 +130,7 @@ def remove(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
     """Remove a sink and its secret. Records not yet delivered will not be sent."""
     confirm(f"Remove sink {name} and its secret? It will receive no more records.", yes=yes, name=name)
     client.change(client.siem.RemoveSink, client.siem_pb.RemoveSinkRequest(name=name))
-    sink.value({"removed": name}, f"removed sink {name}")
+    sink.print_result({"removed": name}, f"removed sink {name}")
 
 
 @app.command("test", epilog="Example: dwctl security siem test soc")
@@ -139,7 +139,7 @@ def try_out(sink: Output, name: NameArgument, context: ContextOption = None) -> 
     with admin(context) as client:
         reply = client.change(client.siem.TestSink, client.siem_pb.TestSinkRequest(name=name))
     text = f"failed: {reply.failure}" if reply.failure else "accepted the event siem:Test"
-    sink.value(as_document(reply), f"sink {name} {text}")
+    sink.print_result(as_document(reply), f"sink {name} {text}")
     if reply.failure:
         raise typer.Exit(Exit.FAILED)
 

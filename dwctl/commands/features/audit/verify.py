@@ -62,7 +62,7 @@ def verify(
         )
     with closing(_read(file, sink)) as chunks:
         summary = _verify_chunks(chunks, read_pinned_key(key or ""), anchors, partial=False)
-    sink.value(asdict(summary), "\n".join(map(escape_invisible, summary.lines())))
+    sink.print_result(asdict(summary), "\n".join(map(escape_invisible, summary.lines())))
 
 
 def read_pinned_key(text: str) -> bytes:
@@ -105,7 +105,7 @@ def _verify_cluster(
             ["the chain is intact, but these anchors could not confirm it:", *map(escape_invisible, unread)]
         )
         raise Unavailable("audit.anchors_unread", message, hint="fix the anchors, or pass --skip-anchors")
-    sink.value(asdict(summary), "\n".join(summary.lines()))
+    sink.print_result(asdict(summary), "\n".join(summary.lines()))
     if key is None:
         sink.note("verified with the key reported by the cluster; pass --key to pin a trusted key")
     if not status.anchors:

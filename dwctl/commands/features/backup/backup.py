@@ -13,7 +13,7 @@ from dwctl.commands.features.backup.repo import TARGET_SECONDS, RepoArgument, ex
 from dwctl.jobs import ForcibleJobFlags, JobOptions, WaitFlag, run_job
 from dwctl.output import Output, confirm
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
-from dwctl.tables import Column, table, when
+from dwctl.tables import Column, format_utc, table
 from dwd.base.units import counted, format_bytes, format_duration, format_instant
 
 app = typer.Typer(no_args_is_help=True)
@@ -39,7 +39,7 @@ def keygen(sink: Output, file: Annotated[Path, typer.Argument(help="Output file 
 
     recipient = write_identity(file)
     sink.note(f"store {file} outside the cluster: if the cluster is lost, only an identity can decrypt its backups")
-    sink.value({"identity": str(file), "recipient": recipient}, recipient)
+    sink.print_result({"identity": str(file), "recipient": recipient}, recipient)
 
 
 @app.command("list", epilog="Example: dwctl backup list vault --policy nightly")
@@ -89,9 +89,9 @@ def show(client: Client, sink: Output, name: RepoArgument, backup: BackupArgumen
         "Merkle root": info.merkle_root,
         "content root": info.content_root,
         "legal hold": info.legal_hold,
-        "locked until": info.locked_until_unix_ms and when(info.locked_until_unix_ms),
+        "locked until": info.locked_until_unix_ms and format_utc(info.locked_until_unix_ms),
     }
-    sink.value(as_document(info), "\n".join(f"{what:<13}{fact}" for what, fact in facts.items() if fact))
+    sink.print_result(as_document(info), "\n".join(f"{what:<13}{fact}" for what, fact in facts.items() if fact))
 
 
 @app.command(epilog='Example: dwctl backup hold vault b17 --reason "case 2026-114"')
@@ -114,7 +114,7 @@ def hold(
         text += f"; the target's object lock is being updated, see `dwctl job watch {job}`"
     elif not release:
         text += "; this only prevents pruning, because the target has no object lock"
-    sink.value({"backup": backup, "held": not release, "job": job}, text)
+    sink.print_result({"backup": backup, "held": not release, "job": job}, text)
 
 
 @app.command(epilog="Example: dwctl backup verify vault --depth content")

@@ -16,7 +16,7 @@ from typing import NamedTuple, TypeVar
 
 from dwctl.credentials import now_unix_ms
 from dwctl.output import Output
-from dwctl.tables import table, when
+from dwctl.tables import format_utc, table
 from dwd.base.errors import AlreadyExists, Corrupt, DwError, NotFound, PermissionDenied, VersionRefused
 from dwd.base.escaping import escape_invisible
 from dwd.base.ids import stamp_ms
@@ -77,7 +77,7 @@ class Opened:
 
     async def list_backups(self) -> list[str]:
         async with self._reading() as repository:
-            chain, windows = await read_chain(repository), await Reader(repository).windows()
+            chain, windows = await read_chain(repository), await Reader(repository).list_restore_windows()
         backups = [
             {
                 "backup": b.id,
@@ -112,7 +112,7 @@ class Opened:
             async for entry in extraction.current_objects(*await self._view(repository, choice)):
                 name, size, modified = entry.name, entry.content.size, format_stamp_time(entry.content.modified)
                 document = {"bucket": name.bucket, "key": name.key, "size": size, "modified": modified}
-                self._sink.value(document, f"{modified}\t{size}\t{_format_name(name)}")
+                self._sink.print_result(document, f"{modified}\t{size}\t{_format_name(name)}")
         return []
 
     async def extract(self, choice: Choice, directory: Path, *, skip_disabled_keys: bool = False) -> list[str]:
@@ -149,7 +149,7 @@ class Opened:
             )
         summary = f"extracted {counted(count, 'object')} ({format_bytes(size)}) to {directory}"
         summary += f"; {failed} failed" if failed else ""
-        self._sink.value({"objects": count, "bytes": size, "failed": failed, "troubles": problems}, summary)
+        self._sink.print_result({"objects": count, "bytes": size, "failed": failed, "troubles": problems}, summary)
         return problems
 
     async def verify(self) -> list[str]:
@@ -166,16 +166,20 @@ class Opened:
         verdict = "FAILED" if findings else "SUCCESSFUL"
         document = {"verdict": verdict, "backups": backups, "files": files, "bytes": size, "findings": findings}
         summary = f"{verdict}: read {counted(backups, 'backup')} in {counted(files, 'file')} ({format_bytes(size)})"
-        self._sink.value(document, summary)
+        self._sink.print_result(document, summary)
         return findings
 
     async def export(self, to: Path, volume_bytes: int) -> None:
         labels = []
         async with self._reading() as repository:
-            async for inventory in export_volumes(repository, to, volume_bytes, made=when(SystemClock().unix_ms())):
+            async for inventory in export_volumes(
+                repository, to, volume_bytes, made=format_utc(SystemClock().unix_ms())
+            ):
                 labels.append(inventory.label)
                 self._sink.note(inventory.label)
-        self._sink.value({"directory": str(to), "volumes": labels}, f"wrote {counted(len(labels), 'volume')} to {to}")
+        self._sink.print_result(
+            {"directory": str(to), "volumes": labels}, f"wrote {counted(len(labels), 'volume')} to {to}"
+        )
 
     @asynccontextmanager
     async def _reading(self) -> AsyncIterator[Repository]:
@@ -241,7 +245,7 @@ async def import_volumes(volumes: Sequence[Path], identity: Path, to: str, sink:
             sink.note(f"verified {inventory.label}")
     summary = f"{to} is still missing volumes {', '.join(map(str, lacking))}" if lacking else f"{to} is complete"
     document = {"verified": labels, "lacking": lacking, "complete": bool(to) and not lacking}
-    sink.value(document, summary if to else f"verified {counted(len(labels), 'volume')}")
+    sink.print_result(document, summary if to else f"verified {counted(len(labels), 'volume')}")
 
 
 @asynccontextmanager

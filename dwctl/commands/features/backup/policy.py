@@ -10,7 +10,7 @@ import typer
 from dwctl.jobs import WaitFlag, follow_job, print_job_result, start_job
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
-from dwctl.tables import Column, table, when
+from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import InvalidArgument
 from dwd.base.exits import Exit
 from dwd.base.quantities import parse_bytes, parse_duration, parse_rate
@@ -91,7 +91,7 @@ def set_(
     )
     request = client.backups_pb.SetBackupPolicyRequest(name=name, settings=settings)
     policy = client.change(client.backups.SetBackupPolicy, request, seconds=ASK_SECONDS)
-    sink.value(as_document(policy), "\n".join(_describe_policy(policy)))
+    sink.print_result(as_document(policy), "\n".join(_describe_policy(policy)))
 
 
 @app.command("list", epilog="Example: dwctl backup policy list --json")
@@ -116,7 +116,7 @@ def list_(client: Client, sink: Output) -> None:
 def show(client: Client, sink: Output, name: PolicyArgument) -> None:
     """Show a policy's settings and status."""
     for policy in _fetch_policies(client, name).policies:
-        sink.value(
+        sink.print_result(
             as_document(policy), "\n".join((*_describe_policy(policy), *(f"ALARM: {text}" for text in policy.alarms)))
         )
 
@@ -126,7 +126,7 @@ def remove(client: Client, sink: Output, name: PolicyArgument, yes: YesFlag = Fa
     """Remove a backup policy. Its existing backups are kept."""
     confirm(f"Remove policy {name}? Its data will no longer be backed up.", yes=yes, name=name)
     client.change(client.backups.RemoveBackupPolicy, client.backups_pb.RemoveBackupPolicyRequest(name=name))
-    sink.value({"removed": name}, f"removed policy {name}; its backups are kept")
+    sink.print_result({"removed": name}, f"removed policy {name}; its backups are kept")
 
 
 def run(
@@ -218,7 +218,7 @@ def _format_last_backup(info: BackupPolicyInfo) -> str:
 
 
 def _format_next_run(info: BackupPolicyInfo) -> str:
-    return f"{info.running_job} is running" if info.running_job else when(info.next_unix_ms)
+    return f"{info.running_job} is running" if info.running_job else format_utc(info.next_unix_ms)
 
 
 def _format_rpo(info: BackupPolicyInfo) -> str:

@@ -11,7 +11,7 @@ import typer
 from dwctl.files import convert_file_errors
 from dwctl.output import Output, confirm
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
-from dwctl.tables import Column, table, when
+from dwctl.tables import Column, format_utc, table
 from dwd.base.exits import Exit
 from dwd.base.units import counted
 from dwd.base.user_files import read_keys
@@ -148,7 +148,7 @@ def remove(client: Client, sink: Output, name: RepoArgument, yes: YesFlag = Fals
     """Remove a repository from the cluster, but keep its files. Fails while a policy or job uses it."""
     confirm(f"Remove repository {name} and its key? You will need an identity to open it again.", yes=yes, name=name)
     client.change(client.repositories.RemoveRepository, client.repositories_pb.RemoveRepositoryRequest(name=name))
-    sink.value({"removed": name}, f"removed repository {name}; its files were not deleted")
+    sink.print_result({"removed": name}, f"removed repository {name}; its files were not deleted")
 
 
 def exit_on_alarms(sink: Output, alarms: Iterable[str]) -> None:
@@ -159,7 +159,7 @@ def exit_on_alarms(sink: Output, alarms: Iterable[str]) -> None:
 
 
 def _print(sink: Output, info: RepositoryInfo, *more: str) -> None:
-    sink.value(as_document(info), "\n".join((*_describe_repository(info), *more)))
+    sink.print_result(as_document(info), "\n".join((*_describe_repository(info), *more)))
 
 
 def _describe_repository(info: RepositoryInfo) -> Iterator[str]:
@@ -172,9 +172,11 @@ def _describe_repository(info: RepositoryInfo) -> Iterator[str]:
     yield from (f"  recipient   {recipient}" for recipient in info.recipients)
     yield from (f"  escrow      {escrow}" for escrow in info.escrows)
     for task in info.upkeep:
-        yield f"  {task.work:<11} " + (f"{task.schedule}, next {when(task.next_unix_ms)}" if task.schedule else "off")
+        yield f"  {task.work:<11} " + (
+            f"{task.schedule}, next {format_utc(task.next_unix_ms)}" if task.schedule else "off"
+        )
         if task.verdict:
-            yield f"    {task.verdict} {when(task.ended_unix_ms)}: {task.summary}"
+            yield f"    {task.verdict} {format_utc(task.ended_unix_ms)}: {task.summary}"
         yield from (f"    - {finding}" for finding in task.findings)
 
 

@@ -98,7 +98,9 @@ def proof(
     )
     facts |= {name: ", ".join(value) for name, value in facts.items() if isinstance(value, list)}
     lines = [f"{name.replace('_', ' '):<14} {value}" for name, value in facts.items() if value != ""]
-    sink.value(document, "\n".join([*lines, *document["notes"], *(f"to do: {task}" for task in document["remaining"])]))
+    sink.print_result(
+        document, "\n".join([*lines, *document["notes"], *(f"to do: {task}" for task in document["remaining"])])
+    )
 
 
 def fetch_restore_record(client: Client, job: str) -> dict[str, Any]:

@@ -15,7 +15,7 @@ from dwctl.tables import Column, table
 from dwd.base.errors import NotFound
 from dwd.base.formats.compliance import Framework
 from dwd.base.quantities import parse_duration
-from dwd.base.units import first_few, format_period, format_time
+from dwd.base.units import format_period, format_time, join_first_few
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import classes_pb2
@@ -194,7 +194,7 @@ def accept(
 def dismiss(client: Client, sink: Output, name: ProposalArgument) -> None:
     """Dismiss a proposal. It will not be proposed again."""
     client.change(client.classes.DecideClassProposal, client.classes_pb.DecideClassProposalRequest(name=name))
-    sink.value({"name": name, "dismissed": True}, f"dismissed {name}")
+    sink.print_result({"name": name, "dismissed": True}, f"dismissed {name}")
 
 
 @contextmanager
@@ -224,7 +224,7 @@ def _confirm_change(client: Client, warning: str = "", *, yes: bool, **change: A
     """Asks for confirmation if the change is irreversible."""
     plan = client.ask(client.classes.PlanClassChange, client.classes_pb.PlanClassChangeRequest(**change))
     locking = (
-        f"versioning and object lock will be enabled permanently on {first_few(plan.gain_lock)}"
+        f"versioning and object lock will be enabled permanently on {join_first_few(plan.gain_lock)}"
         if plan.gain_lock
         else ""
     )
@@ -237,7 +237,7 @@ def _show_changes(sink: Output, changes: classes_pb2.ClassChanges) -> None:
         sink, [row for entry in changes.buckets for row in _format_rows(entry, entry.bucket)], as_document(changes)
     )
     if changes.gain_lock:
-        sink.note(f"versioning and object lock are now enabled on {first_few(changes.gain_lock)}")
+        sink.note(f"versioning and object lock are now enabled on {join_first_few(changes.gain_lock)}")
     for warning in changes.warnings:
         sink.note(f"warning: {warning}")
 

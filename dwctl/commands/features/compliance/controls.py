@@ -13,7 +13,7 @@ from dwctl.credentials import now_unix_ms
 from dwctl.files import convert_file_errors, replace_atomically
 from dwctl.output import Output
 from dwctl.session import ContextOption, admin, as_document
-from dwctl.tables import Column, Table, table, when
+from dwctl.tables import Column, Table, format_utc, table
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.formats.compliance import Framework, State, format_check_state
 from dwd.base.formats.signed_reports import FORMS
@@ -68,7 +68,7 @@ def controls(
         hint = f"see `dwctl compliance controls {framework}`"
         raise NotFound("compliance.no_control", f"{framework.label} has no control {paragraph[:40]!r}", hint=hint)
     if paragraph:
-        sink.value(
+        sink.print_result(
             as_document(reply),
             "\n\n".join("\n".join(_explain_control(result, assessment)) for result in assessment.controls),
         )
@@ -177,7 +177,7 @@ def _explain_control(result: pb.ControlAssessment, assessment: pb.Assessment) ->
         yield f"check {check.check}: {_format_status(check.status)}"
         yield f"  {check.promise}"
         if check.proof:
-            yield f"  self-test at {when(check.tested_unix_ms)}: {check.proof}"
+            yield f"  self-test at {format_utc(check.tested_unix_ms)}: {check.proof}"
         yield f"  code: {', '.join(check.modules)}"
         yield f"  tests: {', '.join(check.tests)}"
     yield from (
@@ -194,7 +194,10 @@ def _format_status(status: pb.ControlStatus) -> str:
 def _summarize_report(result: pb.ComplianceReport) -> Iterator[str]:
     whole = result.assessment
     yield whole.standard
-    yield f"from {when(result.period.from_unix_ms)} to {when(result.period.to_unix_ms)}; the scope is {whole.scope}"
+    yield (
+        f"from {format_utc(result.period.from_unix_ms)} to {format_utc(result.period.to_unix_ms)}; "
+        f"the scope is {whole.scope}"
+    )
     checked = [entry for entry in whole.controls if entry.control.checks]
     for name, states in (
         ("at the end", Counter(entry.status.state for entry in checked)),
@@ -242,5 +245,7 @@ def _build_exceptions_table(assessment: pb.Assessment) -> Table:
         for lapse in result.exceptions
         if lapse.state == State.VIOLATED
     )
-    rows = ((check, when(start), format_time_left((end - start) / 1000), why) for start, end, check, why in lapses)
+    rows = (
+        (check, format_utc(start), format_time_left((end - start) / 1000), why) for start, end, check, why in lapses
+    )
     return table("violations", ("violated", "since", Column(name="for", is_number=True, rank=1), "why"), rows)

@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from dwctl.files import convert_file_errors, write_whole
+from dwctl.files import convert_file_errors, write_atomically
 from dwctl.jobs import JobFlags, run_job
 from dwctl.output import Output
 from dwctl.session import Client, ContextOption, admin, as_document
@@ -74,7 +74,7 @@ def show(
         reply = client.ask(client.classes.GetDisposal, client.classes_pb.GetDisposalRequest(job=job))
     if out is not None:
         with convert_file_errors(out):
-            write_whole(out, reply.file)
+            write_atomically(out, reply.file)
     under = f" under {reply.prefix!r}" if reply.prefix else ""
     lines = [
         f"{reply.job}: {reply.data_class or 'all'} data in bucket {reply.bucket}{under}",
@@ -89,4 +89,4 @@ def show(
         "remaining:",
         *(f"  {line}" for line in reply.remains),
     ]
-    sink.value(as_document(reply), "\n".join(lines))
+    sink.print_result(as_document(reply), "\n".join(lines))

@@ -14,11 +14,11 @@ from dwctl.commands.features.compliance.controls import FromOption, ToOption, pa
 from dwctl.files import convert_file_errors, replace_atomically
 from dwctl.output import Output
 from dwctl.session import ContextOption, admin
-from dwctl.tables import when
+from dwctl.tables import format_utc
 from dwd.base.errors import Corrupt
 from dwd.base.escaping import quote_for_shell
 from dwd.base.formats.compliance import Framework
-from dwd.base.formats.signed_reports import signature_of
+from dwd.base.formats.signed_reports import extract_signature
 from dwd.base.units import DAY_SECONDS, MIB, counted, format_bytes
 
 app = typer.Typer()
@@ -49,7 +49,7 @@ def evidence(
         for piece in client.stream(client.attestation.ExportEvidence, request, seconds=DAY_SECONDS):
             size += stream.write(piece.data)
             progress.update(task, completed=size)
-    sink.value({"file": str(file), "bytes": size}, f"wrote {file} ({format_bytes(size)})")
+    sink.print_result({"file": str(file), "bytes": size}, f"wrote {file} ({format_bytes(size)})")
     sink.note(
         f"verify it with `dwctl compliance verify {quote_for_shell(file)} --key KEY`; send the key from `dwctl "
         "audit key` separately"
@@ -71,13 +71,15 @@ def verify(
         is_package = stream.read(2) == b"PK" or file.suffix == ".zip"
         stream.seek(0)
         document, lines = _verify_package(stream, public) if is_package else _verify_report(stream, public)
-    sink.value({"file": str(file), **document}, "\n".join([f"intact: {file} is signed by the specified key", *lines]))
+    sink.print_result(
+        {"file": str(file), **document}, "\n".join([f"intact: {file} is signed by the specified key", *lines])
+    )
 
 
 def _verify_package(stream: IO[bytes], key: bytes) -> tuple[dict[str, Any], list[str]]:
     from dwd.base.formats import evidence_packages
     from dwd.base.formats.audit import verifier
-    from dwd.base.signatures import is_signed
+    from dwd.base.signatures import is_valid_signature
 
     details: list[str] = []
 
@@ -89,21 +91,21 @@ def _verify_package(stream: IO[bytes], key: bytes) -> tuple[dict[str, Any], list
                 "evidence.trail", f"the audit log is corrupt: {broken}", hint="do not rely on this package"
             ) from None
 
-    manifest = evidence_packages.verify(stream, partial(is_signed, key), verify_audit_log)
+    manifest = evidence_packages.verify(stream, partial(is_valid_signature, key), verify_audit_log)
     origin, times, count = manifest["origin"], manifest["period"], len(manifest["members"])
     lines = [
-        f"{counted(count, 'file')} from {when(times['from_unix_ms'])} to {when(times['to_unix_ms'])}",
-        f"created at {when(origin['made_unix_ms'])} for {origin['by']}",
+        f"{counted(count, 'file')} from {format_utc(times['from_unix_ms'])} to {format_utc(times['to_unix_ms'])}",
+        f"created at {format_utc(origin['made_unix_ms'])} for {origin['by']}",
         *(f"audit log: {line}" for line in details),
     ]
     return {"origin": origin, "period": times, "members": count}, lines
 
 
 def _verify_report(stream: IO[bytes], key: bytes) -> tuple[dict[str, Any], list[str]]:
-    from dwd.base.signatures import is_signed
+    from dwd.base.signatures import is_valid_signature
 
     content = stream.read(REPORT_BYTES_MAX)
-    if stream.read(1) or not is_signed(key, *signature_of(content)):
+    if stream.read(1) or not is_valid_signature(key, *extract_signature(content)):
         hint = "do not rely on this report; check the key, and request the report again"
         raise Corrupt("evidence.signature", "the report was altered or signed with a different key", hint=hint)
     return {}, []

@@ -10,7 +10,7 @@ import typer
 
 from dwctl.output import Output, confirm
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
-from dwctl.tables import Column, Table, table, when
+from dwctl.tables import Column, Table, format_utc, table
 from dwd.base.errors import DwError
 from dwd.base.formats.compliance import Framework, State
 from dwd.base.units import counted, format_period
@@ -50,7 +50,7 @@ def enable(
     request = client.compliance_pb.FrameworkRequest(framework=framework, bucket=bucket, reason=reason)
     plan = client.ask(client.compliance.PlanFramework, request)
     if dry_run:
-        sink.value(as_document(plan), "\n".join((*_describe_plan(plan), "dry run: nothing was changed")))
+        sink.print_result(as_document(plan), "\n".join((*_describe_plan(plan), "dry run: nothing was changed")))
         return
     confirm_framework(plan, sink, yes=yes)
     reply = client.change(client.compliance.EnableFramework, request, seconds=TEST_SECONDS)
@@ -71,7 +71,7 @@ def disable(
         confirm(f"Stop enforcing {framework.label} for {bucket or 'the cluster'}?", yes=yes)
         request = client.compliance_pb.FrameworkRequest(framework=framework, bucket=bucket, reason=reason)
         reply = client.change(client.compliance.DisableFramework, request)
-    sink.value(as_document(reply), f"{reply.title} is disabled")
+    sink.print_result(as_document(reply), f"{reply.title} is disabled")
 
 
 @app.command(epilog="Example: dwctl compliance status; dwctl compliance status hipaa --bucket phi --proofs")
@@ -110,7 +110,7 @@ def sign_in(client: Client, sink: Output) -> None:
     """Start a new session after an idle timeout."""
     reply = client.change(client.compliance.SignIn, client.compliance_pb.SignInRequest())
     text = f"{reply.who} is signed in; the session expires after {format_period(reply.idle_seconds)} of inactivity"
-    sink.value(as_document(reply), text)
+    sink.print_result(as_document(reply), text)
 
 
 def confirm_framework(plan: pb.FrameworkPlan, sink: Output, *, yes: bool) -> None:
@@ -139,12 +139,12 @@ def _print_checks(sink: Output, reply: pb.ComplianceStatus, *first: str, proofs:
     for result in checks:
         name = f"{result.check} ({result.framework}, {result.bucket or 'all buckets'})" if several else result.check
         if result.state in {State.VIOLATED, State.NOT_ASSESSED}:
-            since = f" since {when(result.since_unix_ms)}" if result.state == State.VIOLATED else ""
+            since = f" since {format_utc(result.since_unix_ms)}" if result.state == State.VIOLATED else ""
             sink.note(
                 f"{name} is {result.state}{since}: {result.why}" + (f"\n  next: {result.hint}" if result.hint else "")
             )
         elif proofs and result.proof:
-            sink.note(f"{name} was tested at {when(result.tested_unix_ms)}: {result.proof}")
+            sink.note(f"{name} was tested at {format_utc(result.tested_unix_ms)}: {result.proof}")
     counts = Counter(result.state for result in checks)
     summary = ", ".join(f"{count} {state}" for state, count in counts.items())
     sink.note(": ".join((*first, summary or "no framework is enabled; see `dwctl compliance enable --help`")))
@@ -160,7 +160,7 @@ def _build_table(checks: list[pb.CheckStanding]) -> Table:
         Column(name="framework", rank=0 if len({result.framework for result in checks}) > 1 else 3),
     )
     rows = (
-        (result.check, result.state, when(result.since_unix_ms), result.bucket or "(all)", result.framework)
+        (result.check, result.state, format_utc(result.since_unix_ms), result.bucket or "(all)", result.framework)
         for result in checks
     )
     return table("checks", columns, rows)

@@ -9,7 +9,7 @@ import typer
 from dwctl.credentials import now_unix_ms
 from dwctl.output import Output
 from dwctl.session import Client, as_document
-from dwctl.tables import Column, table, when
+from dwctl.tables import Column, format_utc, table
 from dwd.base.instants import parse_time
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ def open_(
         title=title, alerts=alerts, severity=severity, owner=owner, note=note, began_unix_ms=began_ms
     )
     opened = client.change(client.incidents.OpenIncident, request)
-    sink.value(as_document(opened), _format_summary(opened))
+    sink.print_result(as_document(opened), _format_summary(opened))
 
 
 @app.command(epilog='Example: dwctl incident update i7 --status contained --note "the key is disabled"')
@@ -59,7 +59,7 @@ def update(
         id=incident, note=note, status=status, severity=severity, owner=owner, alerts=alerts
     )
     updated = client.change(client.incidents.UpdateIncident, request)
-    sink.value(as_document(updated), _format_summary(updated))
+    sink.print_result(as_document(updated), _format_summary(updated))
 
 
 @app.command(epilog='Example: dwctl incident close i7 --cause "the key was in a public repository"')
@@ -73,7 +73,7 @@ def close(
     """Close an incident and record its cause. A closed incident cannot be changed."""
     request = client.incidents_pb.CloseIncidentRequest(id=incident, cause=cause, note=note)
     closed = client.change(client.incidents.CloseIncident, request)
-    sink.value(as_document(closed), _format_summary(closed))
+    sink.print_result(as_document(closed), _format_summary(closed))
 
 
 @app.command("list", epilog="Example: dwctl incident list --all")
@@ -86,7 +86,14 @@ def list_(
     reply = client.ask(client.incidents.ListIncidents, client.incidents_pb.ListIncidentsRequest(all=everything))
     columns = ("incident", "status", "severity", Column(name="began", rank=1), Column(name="owner", rank=2), "title")
     rows = (
-        (incident.id, incident.status, incident.severity, when(incident.began_unix_ms), incident.owner, incident.title)
+        (
+            incident.id,
+            incident.status,
+            incident.severity,
+            format_utc(incident.began_unix_ms),
+            incident.owner,
+            incident.title,
+        )
         for incident in reply.incidents
     )
     sink.table(table("incidents", columns, rows), as_document(reply))
@@ -100,13 +107,13 @@ def show(client: Client, sink: Output, incident: IncidentArgument) -> None:
     reply = client.ask(client.incidents.GetIncident, client.incidents_pb.GetIncidentRequest(id=incident))
     info = reply.incident
     facts = {
-        "began": when(info.began_unix_ms),
+        "began": format_utc(info.began_unix_ms),
         "owner": info.owner,
         "about": ", ".join(reply.about),
         "cause": info.cause,
     }
     lines = [_format_summary(info), *(f"{name}: {value}" for name, value in facts.items() if value)]
-    rows = ((when(line.unix_ms), line.event or "note", line.by or "-", line.text) for line in reply.timeline)
+    rows = ((format_utc(line.unix_ms), line.event or "note", line.by or "-", line.text) for line in reply.timeline)
     columns = ("time", "source", Column(name="by", rank=1), "what")
     sink.page(lines, [table("timeline", columns, rows)], as_document(reply))
     if reply.more_events:

@@ -8,7 +8,7 @@ import typer
 
 from dwctl.output import Output
 from dwctl.session import Client, as_document
-from dwctl.tables import Column, table, when
+from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import parse_duration
 
@@ -38,7 +38,7 @@ def assign(
     """Assign an access key or token to a person. Unassigned keys count as shared. Keys cannot be reassigned."""
     request = client.compliance_pb.AssignKeyRequest(id=key, person=person, purpose=purpose)
     holder = client.change(client.compliance.AssignKey, request)
-    sink.value(as_document(holder), f"assigned {holder.id} to {holder.person}")
+    sink.print_result(as_document(holder), f"assigned {holder.id} to {holder.person}")
 
 
 @keys.command("list", epilog="Example: dwctl compliance key list")
@@ -46,7 +46,10 @@ def list_keys(client: Client, sink: Output) -> None:
     """List the keys and tokens that are assigned to people."""
     reply = client.ask(client.compliance.ListKeyHolders, client.compliance_pb.ListKeyHoldersRequest())
     columns = ("key", "person", "purpose", Column(name="assigned", rank=1), Column(name="by", rank=2))
-    rows = ((key.id, key.person, key.purpose or "-", when(key.assigned_unix_ms), key.assigned_by) for key in reply.keys)
+    rows = (
+        (key.id, key.person, key.purpose or "-", format_utc(key.assigned_unix_ms), key.assigned_by)
+        for key in reply.keys
+    )
     sink.table(table("keys", columns, rows), as_document(reply))
 
 
@@ -70,7 +73,7 @@ def add(
         bucket=bucket, person=person, role=role, purpose=purpose, prefix=prefix, seconds=seconds
     )
     grant = client.change(client.compliance.AddGrant, request)
-    sink.value(as_document(grant), f"grant {grant.id}: {_describe_grant(grant)}")
+    sink.print_result(as_document(grant), f"grant {grant.id}: {_describe_grant(grant)}")
 
 
 @grants.command("list", epilog="Example: dwctl compliance grant list --bucket phi")
@@ -85,7 +88,7 @@ def list_grants(client: Client, sink: Output, bucket: AnyBucket = "") -> None:
             _format_scope(grant),
             grant.role,
             grant.purpose,
-            when(grant.until_unix_ms),
+            format_utc(grant.until_unix_ms),
             grant.given_by,
         )
         for grant in reply.grants
@@ -97,7 +100,7 @@ def list_grants(client: Client, sink: Output, bucket: AnyBucket = "") -> None:
 def revoke(client: Client, sink: Output, grant: IdArgument) -> None:
     """Revoke a grant. This takes effect on every node within seconds."""
     revoked = client.change(client.compliance.RevokeGrant, client.compliance_pb.GrantId(id=grant))
-    sink.value(as_document(revoked), f"revoked grant {revoked.id} of {revoked.person}")
+    sink.print_result(as_document(revoked), f"revoked grant {revoked.id} of {revoked.person}")
 
 
 @glass.command("open", epilog='Example: dwctl compliance break-glass open --bucket phi --reason "patient in surgery"')
@@ -119,14 +122,14 @@ def open_(
     )
     grant = client.change(client.compliance.OpenBreakGlass, request)
     review = f"another person must review this access: dwctl compliance break-glass review {grant.id}"
-    sink.value(as_document(grant), f"break-glass {grant.id}: {_describe_grant(grant)}\n{review}")
+    sink.print_result(as_document(grant), f"break-glass {grant.id}: {_describe_grant(grant)}\n{review}")
 
 
 @glass.command(epilog="Example: dwctl compliance break-glass close 3f9a1c07b2")
 def close(client: Client, sink: Output, use: IdArgument) -> None:
     """Close emergency access before it expires."""
     grant = client.change(client.compliance.CloseBreakGlass, client.compliance_pb.GrantId(id=use))
-    sink.value(as_document(grant), f"break-glass {grant.id} is closed; its state is {grant.state}")
+    sink.print_result(as_document(grant), f"break-glass {grant.id} is closed; its state is {grant.state}")
 
 
 @glass.command(epilog='Example: dwctl compliance break-glass review 3f9a1c07b2 --justified --note "ward confirmed"')
@@ -141,7 +144,7 @@ def review(
     """Review and close another person's emergency access. The audit log shows how the access was used."""
     request = client.compliance_pb.ReviewBreakGlassRequest(id=use, justified=justified, note=note)
     grant = client.change(client.compliance.ReviewBreakGlass, request)
-    sink.value(as_document(grant), f"break-glass {grant.id} of {grant.person} is {grant.state}")
+    sink.print_result(as_document(grant), f"break-glass {grant.id} of {grant.person} is {grant.state}")
 
 
 @glass.command("list", epilog="Example: dwctl compliance break-glass list")
@@ -150,7 +153,7 @@ def list_uses(client: Client, sink: Output, bucket: AnyBucket = "") -> None:
     reply = client.ask(client.compliance.ListBreakGlass, client.compliance_pb.ListGrantsRequest(bucket=bucket))
     columns = ("id", "person", "objects", Column(name="state", is_state=True), Column(name="until", rank=1), "reason")
     rows = (
-        (grant.id, grant.person, _format_scope(grant), grant.state, when(grant.until_unix_ms), grant.reason)
+        (grant.id, grant.person, _format_scope(grant), grant.state, format_utc(grant.until_unix_ms), grant.reason)
         for grant in reply.grants
     )
     sink.table(table("uses of emergency access", columns, rows), as_document(reply))
@@ -171,5 +174,5 @@ def _format_scope(grant: pb.AccessGrant) -> str:
 
 
 def _describe_grant(grant: pb.AccessGrant) -> str:
-    until = f", until {when(grant.until_unix_ms)}" if grant.until_unix_ms else ""
+    until = f", until {format_utc(grant.until_unix_ms)}" if grant.until_unix_ms else ""
     return f"{grant.person} is {grant.role} of {_format_scope(grant)} for {grant.purpose}{until}"

@@ -9,10 +9,10 @@ import typer
 
 from dwctl.output import Output, confirm
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
-from dwctl.tables import Column, table, when
+from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import parse_duration
-from dwd.base.units import counted, first_few
+from dwd.base.units import counted, join_first_few
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import reviews_pb2 as pb
@@ -64,7 +64,7 @@ def open_(
         confirm(f"Open a review? Every user, operator and token not attested within {due} will lose access.", yes=yes)
         request = client.reviews_pb.OpenAccessReviewRequest(due_seconds=seconds)
         review = client.change(client.reviews.OpenAccessReview, request, seconds=REVIEW_SECONDS)
-    sink.value(as_document(review), _format_status(review))
+    sink.print_result(as_document(review), _format_status(review))
     sink.note(f"`dwctl compliance review list` shows its {counted(review.holders, 'holder')}")
 
 
@@ -79,7 +79,7 @@ def attest(
     """Confirm that holders still need the access listed in the open review."""
     request = client.reviews_pb.AttestAccessRequest(holders=holders, all=everybody, note=note)
     reply = client.change(client.reviews.AttestAccess, request, seconds=REVIEW_SECONDS)
-    sink.value(as_document(reply), "\n".join(_format_decisions(reply)))
+    sink.print_result(as_document(reply), "\n".join(_format_decisions(reply)))
 
 
 @app.command(epilog='Example: dwctl compliance review expire user/bob --note "has left"')
@@ -92,17 +92,17 @@ def expire(
 ) -> None:
     """Expire access now. Users are disabled, and operators and tokens are revoked."""
     with admin(context) as client:
-        confirm(f"Expire access for {first_few(holders)}?", yes=yes)
+        confirm(f"Expire access for {join_first_few(holders)}?", yes=yes)
         request = client.reviews_pb.ExpireAccessRequest(holders=holders, note=note)
         reply = client.change(client.reviews.ExpireAccess, request, seconds=REVIEW_SECONDS)
-    sink.value(as_document(reply), "\n".join(_format_decisions(reply)))
+    sink.print_result(as_document(reply), "\n".join(_format_decisions(reply)))
 
 
 @app.command(epilog="Example: dwctl compliance review cancel")
 def cancel(client: Client, sink: Output) -> None:
     """Cancel the open review. No further access expires, and the review does not count as completed."""
     ended = client.change(client.reviews.CancelAccessReview, client.reviews_pb.CancelAccessReviewRequest())
-    sink.value(as_document(ended), _format_status(ended))
+    sink.print_result(as_document(ended), _format_status(ended))
 
 
 @app.command(epilog="Example: dwctl compliance review history")
@@ -114,8 +114,8 @@ def history(client: Client, sink: Output) -> None:
         (
             review.id,
             review.stage,
-            when(review.opened_unix_ms),
-            when(review.ended_unix_ms),
+            format_utc(review.opened_unix_ms),
+            format_utc(review.ended_unix_ms),
             str(review.holders),
             review.by,
         )
@@ -126,8 +126,8 @@ def history(client: Client, sink: Output) -> None:
 
 def _format_status(review: pb.AccessReview) -> str:
     if review.stage == "open":
-        return f"review {review.id} is open; access not attested by {when(review.due_unix_ms)} will expire"
-    return f"review {review.id} was {review.stage} at {when(review.ended_unix_ms)}"
+        return f"review {review.id} is open; access not attested by {format_utc(review.due_unix_ms)} will expire"
+    return f"review {review.id} was {review.stage} at {format_utc(review.ended_unix_ms)}"
 
 
 def _format_decisions(reply: pb.AccessList) -> Iterator[str]:

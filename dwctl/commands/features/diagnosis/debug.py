@@ -66,7 +66,7 @@ def bundle(
                 chosen, lambda done, total: bar.update(task, completed=done, total=total)
             )
     document = {"file": str(path), "bytes": path.stat().st_size} | archive.manifest()
-    sink.value(document, _summarize_bundle(path, archive, len(chosen), redacted=redact))
+    sink.print_result(document, _summarize_bundle(path, archive, len(chosen), redacted=redact))
 
 
 def _summarize_bundle(path: Path, archive: Archive, nodes: int, *, redacted: bool) -> str:
@@ -105,7 +105,7 @@ def perf(
         for node, part in work:
             bar.update(task, description=f"{part} on {node.name}", completed=len(results))
             results.append(_run_benchmark(client, node, part))
-    sink.table(perf_page.build_results_table(results, short=sink.on_terminal), perf_page.document(results))
+    sink.table(perf_page.build_results_table(results, short=sink.on_terminal), perf_page.results_document(results))
     for remark in perf_page.format_remarks(results):
         sink.note(remark)
     if any(result.reply.failures for result in results):

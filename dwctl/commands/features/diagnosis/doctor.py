@@ -26,7 +26,7 @@ def doctor(
     context: ContextOption = None,
 ) -> None:
     """Check the cluster for common problems. Exits 1 on a warning or worse, or if some data could not be collected."""
-    with admin(context) as client, sink.steps() if sink.on_terminal else nullcontext(str) as step:
+    with admin(context) as client, sink.report_steps() if sink.on_terminal else nullcontext(str) as step:
         step("contacting all nodes")
         reply = client.ask(client.diagnosis.RunChecks, client.diagnosis_pb.RunChecksRequest(skip=skip or ()))
     if sink.as_json:

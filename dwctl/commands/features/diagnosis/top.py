@@ -62,7 +62,7 @@ def _print_history(sink: Output, context: str | None, view: View, since: str) ->
         history = past.fetch_history(client, seconds, width)
     panels = past.panels(history)
     if sink.on_terminal:
-        sink.lines(below(list(past.head(history, width)), panels, view, width))
+        sink.lines(below(list(past.render_history_header(history, width)), panels, view, width))
     else:
         sink.page([past.title(history)], [as_table(panel, view.rows(panel)) for panel in panels], history.document())
     warn_of_unreachable_nodes(sink, history.whole)

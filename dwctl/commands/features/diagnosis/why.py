@@ -31,4 +31,4 @@ def why(client: Client, sink: Output, thing: Annotated[str, typer.Argument(metav
         lines.append("  not waiting for anything")
     if reply.events:
         lines += ["latest events:", *(f"  {event_line(event)}" for event in reply.events)]
-    sink.value(as_document(reply), "\n".join(map(escape_invisible, lines)))
+    sink.print_result(as_document(reply), "\n".join(map(escape_invisible, lines)))

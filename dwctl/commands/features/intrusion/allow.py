@@ -9,7 +9,7 @@ import typer
 from dwctl.commands.features.intrusion.attacks import SECONDS_MAX, Target
 from dwctl.output import Output
 from dwctl.session import Client, as_document
-from dwctl.tables import Column, table, when
+from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import parse_duration
 
@@ -24,7 +24,7 @@ def list_(client: Client, sink: Output) -> None:
     rows = (
         (
             *(entry.target, " ".join(entry.detectors) or "all"),
-            *(when(entry.until_unix_ms) if entry.until_unix_ms else "never", entry.author, entry.comment),
+            *(format_utc(entry.until_unix_ms) if entry.until_unix_ms else "never", entry.author, entry.comment),
         )
         for entry in reply.allowances
     )
@@ -48,13 +48,13 @@ def add(
         )
     request = client.monitor_pb.AddAllowanceRequest(target=target, detectors=detector, seconds=seconds, comment=comment)
     entry = client.change(client.monitor.AddAllowance, request)
-    end = f" until {when(entry.until_unix_ms)}" if entry.until_unix_ms else ""
+    end = f" until {format_utc(entry.until_unix_ms)}" if entry.until_unix_ms else ""
     detectors = ", ".join(entry.detectors) or "all detectors"
-    sink.value(as_document(entry), f"{entry.target} is exempt from {detectors}{end}")
+    sink.print_result(as_document(entry), f"{entry.target} is exempt from {detectors}{end}")
 
 
 @app.command(epilog="Example: dwctl security allow remove user/backup")
 def remove(client: Client, sink: Output, target: Target) -> None:
     """Remove a user, key or network from the allow-list."""
     removed = client.change(client.monitor.RemoveAllowance, client.monitor_pb.RemoveAllowanceRequest(target=target))
-    sink.value(as_document(removed), f"removed {removed.target} from the allow-list")
+    sink.print_result(as_document(removed), f"removed {removed.target} from the allow-list")

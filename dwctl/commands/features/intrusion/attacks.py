@@ -10,7 +10,7 @@ from dwctl.commands.features.audit.filters import Since
 from dwctl.credentials import now_unix_ms
 from dwctl.output import Output
 from dwctl.session import Client, as_document
-from dwctl.tables import Column, Table, table, when
+from dwctl.tables import Column, Table, format_utc, table
 from dwd.base.instants import parse_since
 from dwd.base.units import counted, format_duration, format_time_left
 
@@ -69,7 +69,7 @@ def events(
     reply = client.ask(client.monitor.ListSecurityEvents, request)
     columns = ("time", "detector", "answer", "subject", Column(name="seen", rank=1), Column(name="bucket", rank=2))
     rows = (
-        (when(event.unix_ms), event.detector, event.answer, event.subject, event.seen, event.bucket)
+        (format_utc(event.unix_ms), event.detector, event.answer, event.subject, event.seen, event.bucket)
         for event in reply.events
     )
     out = sink
@@ -89,7 +89,7 @@ def lockouts(client: Client, sink: Output) -> None:
 def unlock(client: Client, sink: Output, target: Target) -> None:
     """Clear the lockouts of a key, account or network. New failures can trigger them again."""
     ended = client.change(client.monitor.Unlock, client.monitor_pb.UnlockRequest(target=target))
-    sink.value(as_document(ended), f"cleared {counted(len(ended.lockouts), 'lockout')} for {target}")
+    sink.print_result(as_document(ended), f"cleared {counted(len(ended.lockouts), 'lockout')} for {target}")
 
 
 def _build_lockout_table(reply: monitor_pb2.LockoutsReply) -> Table:

@@ -52,7 +52,7 @@ def describe_aggregation(query: metrics_pb2.MetricQuery, step_seconds: int) -> s
     return how + over + (f", by {', '.join(query.by)}" if query.by else "")
 
 
-def values_of(series: metrics_pb2.MetricSeries, reply: metrics_pb2.QueryMetricsReply) -> list[float | None]:
+def values_per_step(series: metrics_pb2.MetricSeries, reply: metrics_pb2.QueryMetricsReply) -> list[float | None]:
     """Returns the series' value at each step of the reply's time range, with None where no data was recorded."""
     by_time = {point.unix_ms: point.value for point in series.points}
     return [

@@ -5,7 +5,12 @@ from __future__ import annotations
 from statistics import fmean
 from typing import TYPE_CHECKING
 
-from dwctl.commands.features.metrics.figures import describe_aggregation, format_metric_value, series_name, values_of
+from dwctl.commands.features.metrics.figures import (
+    describe_aggregation,
+    format_metric_value,
+    series_name,
+    values_per_step,
+)
 from dwctl.commands.features.metrics.plot import Curve, plot
 from dwctl.tables import Line
 from dwctl.top.lines import justify_line, truncate_line, width_of_text
@@ -26,7 +31,9 @@ def render_graph(reply: metrics_pb2.QueryMetricsReply, *, width: int, rows: int,
     highest = sorted(result.series, key=lambda series: -max(point.value for point in series.points))[: len(STYLES)]
     shown = sorted(highest, key=lambda series: natural_sort_key(series_name(series.labels)))
     names = [series_name(series.labels) for series in shown]
-    curves = [Curve(values=values_of(series, reply), style=style) for series, style in zip(shown, STYLES, strict=False)]
+    curves = [
+        Curve(values=values_per_step(series, reply), style=style) for series, style in zip(shown, STYLES, strict=False)
+    ]
     title: Line = [
         (result.query.metric, "bold"),
         (f"  {describe_aggregation(result.query, reply.step_seconds)} ", "dim"),

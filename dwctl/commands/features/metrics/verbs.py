@@ -12,13 +12,13 @@ from dwctl.commands.features.metrics.figures import choose_step_seconds, format_
 from dwctl.credentials import now_unix_ms
 from dwctl.output import Output, print_line
 from dwctl.session import STATUS_SECONDS, Client, ContextOption, admin, as_document
-from dwctl.tables import Column, Table, table, when
+from dwctl.tables import Column, Table, format_utc, table
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.instants import parse_since
 from dwd.base.quantities import parse_duration
 from dwd.base.terminal import has_colours, terminal_width
-from dwd.base.units import first_few
+from dwd.base.units import join_first_few
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import metrics_pb2
@@ -86,7 +86,7 @@ def query(
     span = _parse_time_range(since, until, step, TABLE_POINTS)
     reply = _run_query(client, _build_query(client, metric, selection), span)
     if promql:
-        sink.value(as_document(reply), reply.results[0].promql)
+        sink.print_result(as_document(reply), reply.results[0].promql)
         return
     sink.table(_build_value_table(reply, for_people=sink.on_terminal), as_document(reply))
     if selection.where and not reply.results[0].series:
@@ -123,7 +123,9 @@ def graph(
 
 def warn_of_unreachable_nodes(sink: Output, found: metrics_pb2.QueryMetricsReply) -> None:
     if found.unreachable:
-        sink.note(f"no response from {first_few(found.unreachable)}, so the data is incomplete; see `dwctl status`")
+        sink.note(
+            f"no response from {join_first_few(found.unreachable)}, so the data is incomplete; see `dwctl status`"
+        )
 
 
 def parse_history_duration(text: str) -> int:
@@ -191,7 +193,7 @@ def _build_value_table(reply: metrics_pb2.QueryMetricsReply, *, for_people: bool
     rows = (
         (
             *(series.labels.get(label, "-") for label in labels),
-            when(point.unix_ms),
+            format_utc(point.unix_ms),
             format_metric_value(point.value, result.unit) if for_people else format_exact_value(point.value),
         )
         for series in result.series

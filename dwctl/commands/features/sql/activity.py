@@ -8,8 +8,8 @@ import typer
 
 from dwctl.output import Output
 from dwctl.session import Client, as_document
-from dwctl.tables import Column, table, when
-from dwd.base.units import first_few, format_bytes, format_duration
+from dwctl.tables import Column, format_utc, table
+from dwd.base.units import format_bytes, format_duration, join_first_few
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import sql_pb2
@@ -67,7 +67,7 @@ def cancel(
     """Cancel a queued or running query. Its client receives an error."""
     ended = client.change(client.sql.CancelQuery, client.sql_pb.CancelQueryRequest(id=query))
     text = f"cancelled query {ended.id} of {ended.user} on {ended.node} after {format_duration(ended.seconds)}"
-    sink.value(as_document(ended), text)
+    sink.print_result(as_document(ended), text)
 
 
 @app.command(epilog="Example: dwctl sql usage --days 7")
@@ -96,7 +96,7 @@ def _show_queries(sink: Output, title: str, columns: tuple[Column, ...], reply: 
     rows = (
         (
             query.id,
-            when(query.began_unix_ms),
+            format_utc(query.began_unix_ms),
             query.node,
             query.user,
             query.door,
@@ -110,7 +110,7 @@ def _show_queries(sink: Output, title: str, columns: tuple[Column, ...], reply: 
     )
     sink.table(table(title, columns, rows), as_document(reply))
     if reply.silent_nodes:
-        sink.note(f"no response from {first_few(reply.silent_nodes)}; their queries are not listed")
+        sink.note(f"no response from {join_first_few(reply.silent_nodes)}; their queries are not listed")
 
 
 def _describe_query(query: sql_pb2.QueryInfo) -> str:

@@ -81,7 +81,7 @@ class _Arrow(Printer):
 class _Plan(Printer):
     def end(self, summary: sql_pb2.QuerySummary) -> None:
         if self._sink.as_json:
-            self._sink.value({"summary": as_document(summary)}, "")
+            self._sink.print_result({"summary": as_document(summary)}, "")
         else:
             print_exact("\n".join(map(escape_invisible, summary.plan.splitlines())))
 

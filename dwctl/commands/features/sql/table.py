@@ -9,7 +9,7 @@ import typer
 
 from dwctl.output import Output, confirm
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
-from dwctl.tables import Column, table, when
+from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import Conflict, InvalidArgument
 
 if TYPE_CHECKING:
@@ -50,7 +50,7 @@ def create(
         hint = "finish the upgrade to 1.2, then rerun the command with --replace"
         raise Conflict("meta.version_needed", f"the node created the view {view.name} without its options", hint=hint)
     text = f'created view {view.name} of {view.pattern}\nnext: dwctl sql "select * from {view.name} limit 10"'
-    sink.value(as_document(view), text)
+    sink.print_result(as_document(view), text)
 
 
 @app.command("list", epilog="Example: dwctl sql table list")
@@ -81,7 +81,7 @@ def drop(client: Client, sink: Output, name: NameArgument, yes: YesFlag = False)
     """Drop a view. Its objects are not deleted, and running queries continue."""
     confirm(f"Drop view {name}? New queries that use it will fail.", yes=yes, name=name)
     client.change(client.sql_views.DropView, client.sql_views_pb.DropViewRequest(name=name))
-    sink.value({"dropped": name}, f"dropped view {name}")
+    sink.print_result({"dropped": name}, f"dropped view {name}")
 
 
 def _parse_options(arguments: list[str]) -> dict[str, str]:
@@ -99,5 +99,5 @@ def _parse_options(arguments: list[str]) -> dict[str, str]:
 def _describe_view(view: sql_views_pb2.SqlView) -> list[str]:
     summary = f"view {view.name}: {view.pattern} as {view.format}"
     summary += "".join(f", {name} => {value}" for name, value in sorted(view.options.items()))
-    created = f"created {when(view.created_unix_ms)} by {view.created_by}"
+    created = f"created {format_utc(view.created_unix_ms)} by {view.created_by}"
     return [summary, view.comment, created] if view.comment else [summary, created]

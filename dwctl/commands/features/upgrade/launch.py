@@ -12,7 +12,7 @@ from dwctl.output import Output
 from dwctl.plans import HASH_CHARS_SHOWN, fetch_plan, format_plan, planning_timeout
 from dwctl.session import ContextOption, as_document
 from dwctl.upgrades import page
-from dwctl.upgrades.discovery import upgrade_client
+from dwctl.upgrades.discovery import connect_for_upgrade
 from dwctl.upgrades.rollback_wait import ROLL, wait_after_rollback
 from dwd.base.errors import SafetyRefused
 from dwd.base.frozen import frozen
@@ -81,11 +81,11 @@ class Rollout:
 def plan(sink: Output, release: ReleaseArgument, rollout: Rollout = Rollout(), context: ContextOption = None) -> None:
     """Run the pre-flight checks and show the upgrade order. Exits 4 if a check blocks the upgrade."""
     arguments = rollout.to_job_arguments(release)
-    with upgrade_client(context) as client:
+    with connect_for_upgrade(context) as client:
         request = client.upgrades_pb.CheckUpgradeRequest(arguments=arguments)
         preflight = client.ask(client.upgrades.CheckUpgrade, request, seconds=planning_timeout(ROLL))
         checks = page.checks_table(preflight.checks)
-        if remedies := list(page.remedies(preflight.checks)):
+        if remedies := list(page.format_blocker_advice(preflight.checks)):
             sink.table(checks, as_document(preflight))
             message = "\n  ".join([f"the upgrade to {release} is blocked:", *remedies])
             raise SafetyRefused("upgrade.blocked", message, hint="fix these problems, then rerun the plan")
@@ -108,5 +108,5 @@ def start(
     back.
     """
     arguments = rollout.to_job_arguments(release)
-    with upgrade_client(context) as client, wait_after_rollback(context, client, release):
+    with connect_for_upgrade(context) as client, wait_after_rollback(context, client, release):
         run_job(client, sink, ROLL, arguments, flags)

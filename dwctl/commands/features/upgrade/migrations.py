@@ -9,8 +9,8 @@ import typer
 
 from dwctl.output import Output
 from dwctl.session import ContextOption, as_document
-from dwctl.tables import Column, Table, table, when
-from dwctl.upgrades.discovery import upgrade_client
+from dwctl.tables import Column, Table, format_utc, table
+from dwctl.upgrades.discovery import connect_for_upgrade
 from dwd.base.errors import DwError
 from dwd.base.units import counted, format_duration
 
@@ -36,7 +36,7 @@ def migrations(
     The list comes from the node that responds.
     """
     rehearsal = None
-    with upgrade_client(context) as client:
+    with connect_for_upgrade(context) as client:
         reply = client.ask(
             client.upgrades.ListMigrations, client.upgrades_pb.ListMigrationsRequest(), seconds=LIST_SECONDS
         )
@@ -101,7 +101,7 @@ def _build_table(entries: Iterable[upgrades_pb2.MigrationInfo]) -> Table:
             if entry.rows_done or entry.rows_left
             else "-",
             "no" if entry.irreversible else "yes",
-            when(entry.started_unix_ms),
+            format_utc(entry.started_unix_ms),
             format_duration(entry.seconds) if entry.started_unix_ms else "-",
             entry.by or "-",
             entry.checksum,

@@ -12,7 +12,7 @@ from dwctl.jobs import JobFlags, run_job
 from dwctl.output import Output
 from dwctl.session import ContextOption, RegionArgument, as_document
 from dwctl.tables import Column, table
-from dwctl.upgrades.discovery import upgrade_client
+from dwctl.upgrades.discovery import connect_for_upgrade
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import region_upgrades_pb2
@@ -55,14 +55,14 @@ def start(
     Moves each region's clients away, upgrades it, then restores its traffic in steps of 5, 10, 25, 50, 75 and 100%.
     """
     arguments = rollout.to_job_arguments(release, hold, regions=",".join(regions or ()), approve=approve_at)
-    with upgrade_client(context) as client:
+    with connect_for_upgrade(context) as client:
         run_job(client, sink, KIND, arguments, replace(flags, force=force))
 
 
 @app.command(epilog="Example: dwctl upgrade regions status")
 def status(sink: Output, context: ContextOption = None) -> None:
     """Show each region's stage and traffic weight, and what the upgrade is waiting for."""
-    with upgrade_client(context) as client:
+    with connect_for_upgrade(context) as client:
         request = client.region_upgrades_pb.ShowRegionUpgradeRequest()
         upgrade = client.ask(client.region_upgrades.ShowRegionUpgrade, request)
     columns = (
@@ -84,10 +84,10 @@ def approve(
     context: ContextOption = None,
 ) -> None:
     """Approve the next traffic weight for an upgraded region."""
-    with upgrade_client(context) as client:
+    with connect_for_upgrade(context) as client:
         request = client.region_upgrades_pb.ApproveRegionWeightRequest(region=name, percent=percent)
         upgrade = client.change(client.region_upgrades.ApproveRegionWeight, request)
-    sink.value(as_document(upgrade), f"approved {percent} % of client traffic for region {name}")
+    sink.print_result(as_document(upgrade), f"approved {percent} % of client traffic for region {name}")
 
 
 @app.command(epilog="Example: dwctl upgrade regions allow 1.3.0 --context us")
@@ -100,10 +100,10 @@ def allow(
     context: ContextOption = None,
 ) -> None:
     """Allow another region to upgrade this one and steer its traffic."""
-    with upgrade_client(context) as client:
+    with connect_for_upgrade(context) as client:
         request = client.region_upgrades_pb.AllowRegionUpgradeRequest(target=release, waivable=waive or ())
         upgrade = client.change(client.region_upgrades.AllowRegionUpgrade, request)
-    sink.value(as_document(upgrade), _describe_local_region(upgrade.here))
+    sink.print_result(as_document(upgrade), _describe_local_region(upgrade.here))
 
 
 @app.command(epilog="Example: dwctl upgrade regions withdraw --context us")
@@ -112,10 +112,10 @@ def withdraw(sink: Output, context: ContextOption = None) -> None:
 
     Restores its full traffic weight. Works without contacting other regions.
     """
-    with upgrade_client(context) as client:
+    with connect_for_upgrade(context) as client:
         request = client.region_upgrades_pb.WithdrawFromRegionUpgradeRequest()
         upgrade = client.change(client.region_upgrades.WithdrawFromRegionUpgrade, request)
-    sink.value(as_document(upgrade), _describe_local_region(upgrade.here))
+    sink.print_result(as_document(upgrade), _describe_local_region(upgrade.here))
 
 
 def _describe_job(upgrade: region_upgrades_pb2.RegionUpgrade) -> list[str]:

@@ -13,10 +13,10 @@ from dwctl.commands.features.vulnerabilities.findings import Row, exit_on_bad_ve
 from dwctl.commands.features.vulnerabilities.scan import NvdOption
 from dwctl.output import Output
 from dwctl.session import ContextOption, admin, as_document
-from dwctl.tables import Column, table, when
+from dwctl.tables import Column, format_utc, table
 from dwd.base.escaping import quote_for_shell
 from dwd.base.formats.advisories import NVD_URL, OSV_DUMP_URL
-from dwd.base.units import counted, first_few
+from dwd.base.units import counted, join_first_few
 
 app = typer.Typer(no_args_is_help=True, help="View node vulnerability scans, and build the offline advisory database.")
 
@@ -31,7 +31,7 @@ def status(sink: Output, context: ContextOption = None) -> None:
         (
             scan.node,
             scan.verdict,
-            when(scan.scanned_unix_ms) if scan.scanned_unix_ms else "-",
+            format_utc(scan.scanned_unix_ms) if scan.scanned_unix_ms else "-",
             "; ".join(scan.sources) or "-",
         )
         for scan in reply.scans
@@ -57,7 +57,7 @@ def status(sink: Output, context: ContextOption = None) -> None:
         for remark in (*scan.doubts, *scan.notes):
             remarks[remark].append(scan.node)
     for remark, nodes in remarks.items():
-        sink.note(f"{first_few(nodes)}: {remark}")
+        sink.note(f"{join_first_few(nodes)}: {remark}")
     if not all(scan.configured for scan in reply.scans):
         sink.note("next: run `dwctl security scan --nodes` to scan the nodes' software from this machine")
     exit_on_bad_verdict([scan.verdict for scan in reply.scans])
@@ -70,7 +70,7 @@ def keygen(sink: Output, file: Annotated[Path, typer.Argument(help="Output file 
 
     public = write_key(file)
     sink.note(f"keep {file} on the machine that builds databases; scans need only the public key")
-    sink.value({"key": str(file), "public_key": public}, public)
+    sink.print_result({"key": str(file), "public_key": public}, public)
 
 
 @app.command(epilog="Example: dwctl security advisories build all.zip advisories.db --key advisories.key")
@@ -93,10 +93,10 @@ def build(
     from dwd.features.vulnerabilities.online.web import RetryPolicy
 
     source = Nvd(nvd_url, RetryPolicy()) if nvd else None
-    with sink.steps() as step:
+    with sink.report_steps() as step:
         step("reading the dump" + ", then querying NVD, which may take minutes" * nvd)
         built = asyncio.run(database_builder.build(dump, database, key_file=key, nvd=source, now_unix_ms=now_unix_ms()))
     advisories = counted(built.count, "advisory", "advisories", commas=True)
-    text = f"wrote {advisories} as of {when(built.as_of_unix_ms)} to {database}"
-    sink.value({"database": str(database), **asdict(built)}, text)
+    text = f"wrote {advisories} as of {format_utc(built.as_of_unix_ms)} to {database}"
+    sink.print_result({"database": str(database), **asdict(built)}, text)
     sink.note(f"next: dwctl security scan --db {quote_for_shell(database)} --public-key {built.public_key}")

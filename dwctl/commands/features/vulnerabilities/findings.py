@@ -9,7 +9,7 @@ import typer
 
 from dwctl.tables import Column, Table, table
 from dwd.base.exits import Exit
-from dwd.base.units import first_few
+from dwd.base.units import join_first_few
 
 
 class Row(NamedTuple):
@@ -42,7 +42,7 @@ def findings_table(rows: Iterable[Row]) -> Table:
             row.component,
             row.fixed_in or "-",
             row.state,
-            first_few(row.places, 3),
+            join_first_few(row.places, 3),
             row.summary,
         )
         for row in rows

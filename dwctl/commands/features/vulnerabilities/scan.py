@@ -74,7 +74,7 @@ def scan(
     elif installed:
         target += scanner.read_local_target(system=system)
     offline = Offline(path=db, public_key=public_key, days_max=max_age) if db else None
-    with sink.steps() as step:
+    with sink.report_steps() as step:
         if not offline:
             step("querying OSV, the package index and NVD, which may take minutes")
         report = scanner.scan(target, offline or Online(pip_audit=pip_audit, osv_url=osv_url, nvd_url=nvd_url), options)

@@ -17,20 +17,20 @@ from typing import TYPE_CHECKING, Any
 from dwctl.commands.features.vulnerabilities.findings import Row, findings_table
 from dwctl.context import ClusterContext, state_home
 from dwctl.credentials import now_unix_ms
-from dwctl.files import convert_file_errors, write_whole
+from dwctl.files import convert_file_errors, write_atomically
 from dwctl.forms import json_line
 from dwctl.output import Output
 from dwd.base.errors import Corrupt, InvalidArgument
 from dwd.base.formats.advisories import Severity
 from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
-from dwd.base.units import first_few
+from dwd.base.units import join_first_few
 from dwd.features.vulnerabilities import inventory
-from dwd.features.vulnerabilities.api.messages import component_of
+from dwd.features.vulnerabilities.api.messages import decode_component
 from dwd.features.vulnerabilities.core import reports
 from dwd.features.vulnerabilities.core.ignores import Ignore
 from dwd.features.vulnerabilities.core.locks import parse_pins
-from dwd.features.vulnerabilities.core.matcher import evaluate
+from dwd.features.vulnerabilities.core.matcher import evaluate_components
 from dwd.features.vulnerabilities.core.values import AdvisorySet, Component, Scan, merge_components
 from dwd.features.vulnerabilities.inputs import Offline, load_advisories, load_ignore_file, read_input_file
 from dwd.features.vulnerabilities.online.lookup import Online
@@ -93,7 +93,9 @@ def read_local_target(*, system: bool) -> Target:
 
 def build_cluster_target(inventory: pb.Inventory, cluster: ClusterContext | None) -> Target:
     name = str(cluster.path) if cluster else ""
-    return Target(names=(name,), components=tuple(map(component_of, inventory.components)), gaps=tuple(inventory.gaps))
+    return Target(
+        names=(name,), components=tuple(map(decode_component, inventory.components)), gaps=tuple(inventory.gaps)
+    )
 
 
 def scan(target: Target, source: Offline | Online, ordered: ScanOptions) -> Scan:
@@ -103,15 +105,15 @@ def scan(target: Target, source: Offline | Online, ordered: ScanOptions) -> Scan
     with suppress(InvalidArgument):
         before = before or _load_report(saved_path)
     advisories = AdvisorySet(doubts=target.gaps) + asyncio.run(load_advisories(source, target.components, now))
-    result = evaluate(
+    result = evaluate_components(
         target.components, advisories, now_unix_ms=now, fail_on=ordered.fail_on, ignores=ordered.ignores, before=before
     )
     for path, form in ordered.out.items():
         with convert_file_errors(path):
-            write_whole(path, form(result, target).decode() + "\n")
+            write_atomically(path, form(result, target).decode() + "\n")
     with suppress(OSError):  # without a home there is no last scan to compare with
         saved_path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        write_whole(saved_path, to_json(result).decode())
+        write_atomically(saved_path, to_json(result).decode())
     return result
 
 
@@ -122,7 +124,7 @@ def print_scan_result(found: Scan, ordered: ScanOptions, sink: Output) -> None:
     for line in _format_notes(found, ordered):
         sink.note(line)
     if not sink.as_json:
-        sink.value(document, f"{found.verdict}: {reports.summarize_scan(found)}")
+        sink.print_result(document, f"{found.verdict}: {reports.summarize_scan(found)}")
 
 
 def _to_document(result: Scan) -> dict[str, Any]:
@@ -144,14 +146,14 @@ def _format_notes(result: Scan, options: ScanOptions) -> Iterator[str]:
     yield from result.notes
     locked = {part.name for part in result.components if not part.cpe and part.places != (inventory.INSTALLED,)}
     if drifted := [part for part in result.components if part.name in locked and part.places == (inventory.INSTALLED,)]:
-        yield f"installed version differs from the lock file: {first_few(drifted)}"
+        yield f"installed version differs from the lock file: {join_first_few(drifted)}"
     if new := [finding.id for finding in result.findings if finding.is_new]:
-        yield f"new since the last scan: {first_few(new)}"
+        yield f"new since the last scan: {join_first_few(new)}"
     if result.gone:
-        yield f"no longer found since the last scan: {first_few(finding.id for finding in result.gone)}"
+        yield f"no longer found since the last scan: {join_first_few(finding.id for finding in result.gone)}"
     yield from (f"incomplete scan: {reason}" for reason in result.doubts)
     if options.out:
-        yield f"wrote {first_few(options.out)}"
+        yield f"wrote {join_first_few(options.out)}"
 
 
 def _choose_renderer(path: Path) -> Callable[[Scan, Target], bytes]:

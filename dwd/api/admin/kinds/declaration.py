@@ -89,7 +89,7 @@ def list_kinds() -> list[Kind]:
 
     The modules that declare the kinds are imported on the calling thread.
     """
-    kinds = {kind.name: kind for declared in KINDS.all() for kind in declared}
+    kinds = {kind.name: kind for declared in KINDS.load_all() for kind in declared}
     order = TopologicalSorter({name: kind.after for name, kind in kinds.items()}).static_order()
     return [kinds[name] for name in order if name in kinds]
 

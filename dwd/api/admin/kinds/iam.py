@@ -55,7 +55,7 @@ class EntityHandler(Handler[E]):
 
     async def read(self) -> dict[str, E]:
         self._names = set(self.view.iam_names(self.entity))
-        stored = ((name, self.view.iam(self.entity, name)) for name in sorted(self._names))
+        stored = ((name, self.view.iam_attributes(self.entity, name)) for name in sorted(self._names))
         entries = ((name, self.decode(attributes)) for name, attributes in stored if attributes)
         return dict(await run_in_steps(collect(entries, ENTRIES_A_TURN)))
 
@@ -63,7 +63,7 @@ class EntityHandler(Handler[E]):
         return [Call(self.removal_method, {"name": name})]
 
     def check_name(self, name: str) -> None:
-        iam.require_active(self.context)
+        iam.require_iam_support(self.context)
         _ = iam.build_create_edit(self.context, self.entity, name, {})
         reserve_name(self._names, name, ENTITIES_MAX, f"entries of the kind {self.entity.label}")
 

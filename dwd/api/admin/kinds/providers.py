@@ -37,7 +37,7 @@ class ProviderHandler(EntityHandler[ProviderEntry]):
     read_method, removal_method = "Iam/ListOidcProviders", "Iam/DeleteOidcProvider"
 
     def decode(self, attributes: Attributes) -> ProviderEntry:
-        stored = Provider.of(attributes)
+        stored = Provider.from_attributes(attributes)
         return ProviderEntry(
             issuer=stored.issuer, audiences=stored.audiences, authority=stored.authority, key_set=stored.keys
         )
@@ -75,7 +75,7 @@ class SignOnHandler(Handler[SignOnEntry]):
     async def plan_put(self, name: str, wanted: SignOnEntry, _current: SignOnEntry | None) -> list[Call]:
         check_sign_on(wanted.client_id, list(wanted.rules), list(wanted.scopes))
         planned = self.planned.get("providers", {}).get(name)
-        if planned.key_set if planned else self.view.iam(Entity.PROVIDER, name).get(KEYS):
+        if planned.key_set if planned else self.view.iam_attributes(Entity.PROVIDER, name).get(KEYS):
             raise InvalidField("", f"provider {name} has fixed keys and is never contacted", hint="remove its key_set")
         if secret := reveal_secret(wanted.client_secret):
             require_version(self.context, "single sign-on with a client secret", SECRET_VERSION)

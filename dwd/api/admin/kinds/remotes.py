@@ -7,11 +7,11 @@ from typing import Any
 from dwd.api.admin import remotes
 from dwd.api.admin.kinds.fields import attribute_errors_to, check_plain_name, reserve_name, wrap_secret
 from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Secret, require_unchanged, reveal_secret
-from dwd.api.admin.storage_classes import check_unused
+from dwd.api.admin.storage_classes import require_unused_tiers
 from dwd.meta.core.control.remotes import REMOTES_MAX
 from dwd.meta.core.control.rows import KeySource
 from dwd.net.keys.remote_keys import PURPOSE, decrypt_remote_keys
-from dwd.objects.s3client.core.address import AWS_REGION, check_endpoint
+from dwd.objects.s3client.core.address import AWS_REGION, normalize_endpoint
 
 
 class RemoteEntry(Entry):
@@ -53,7 +53,7 @@ class RemoteHandler(Handler[RemoteEntry]):
     def normalize(self, name: str, wanted: RemoteEntry, current: RemoteEntry | None) -> RemoteEntry:
         """Normalizes the address, and keeps the stored secret only if the server and access key are unchanged."""
         with attribute_errors_to("endpoint"):
-            endpoint = wanted.endpoint and check_endpoint(wanted.endpoint)
+            endpoint = wanted.endpoint and normalize_endpoint(wanted.endpoint)
         wanted = wanted.model_copy(update={"endpoint": endpoint, "region": wanted.region or AWS_REGION})
         is_same = current and (current.endpoint, current.access_key) == (endpoint, wanted.access_key)
         return super().normalize(name, wanted, current if is_same else None)
@@ -82,9 +82,9 @@ class RemoteHandler(Handler[RemoteEntry]):
         remotes.check_remote(remotes.RemoteSpec(**{**fields, "source": source}))
         if current and current.endpoint != wanted.endpoint:
             await remotes.require_unused_by_features(self.context, name)
-            _ = await check_unused(self.context, name)
+            _ = await require_unused_tiers(self.context, name)
         return [Call("Remotes/SetRemote", fields)]
 
     async def plan_removal(self, name: str, _current: RemoteEntry) -> list[Call]:
-        _ = await check_unused(self.context, name)
+        _ = await require_unused_tiers(self.context, name)
         return [Call("Remotes/RemoveRemote", {"name": name})]

@@ -18,7 +18,7 @@ from dwd.objects.revoked_links import REVOKED_LINKS
 
 async def _list_iam_entities(state: StoredState) -> list[str]:
     view = state.meta.view
-    policies = {name: view.documents(name).get(POLICY) for name in view.buckets_with(POLICY)}
+    policies = {name: view.documents(name).get(POLICY) for name in view.buckets_with_document(POLICY)}
     return view.iam_entities() + [
         f"bucket {name}" for name, text in policies.items() if text and mentions_sessions(text)
     ]

@@ -14,7 +14,7 @@ from pydantic import BeforeValidator
 from dwd.api.admin.kinds.handler import Call, Handler, InvalidField, Reference
 from dwd.api.admin.kinds.remote_access import can_contact, open_remote_bucket
 from dwd.api.admin.settings.changes import parse_edit, plan_edits
-from dwd.api.admin.settings.names import format_scope, require_scope, scope_named, setting_named
+from dwd.api.admin.settings.names import format_scope, look_up_setting, require_scope, resolve_setting_scope
 from dwd.api.admin.settings.snapshot import read_snapshot
 from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.errors import InvalidArgument, NotFound
@@ -120,13 +120,13 @@ class SettingHandler(Handler[str]):
 
     def _parse_scoped_name(self, name: str) -> tuple[AnySetting, Scope]:
         """Parses NAME@SCOPE. A named bucket need not exist yet. Raises InvalidArgument or NotFound."""
-        setting, owner = setting_named(self.context, name.partition("@")[0]), _parse_owner(name)
+        setting, owner = look_up_setting(self.context, name.partition("@")[0]), _parse_owner(name)
         if setting in _OWN_COMMANDS:
             raise InvalidField("", f"a file cannot set {setting.name}", hint=f"use `{_OWN_COMMANDS[setting]}`")
         if ("bucket" in owner) != self.of_buckets:
             hint = "put NAME@bucket/BUCKET under bucket_settings, and all others under settings"
             raise InvalidField("", f"{setting.name} is in the wrong section", hint=hint)
-        scope = Scope(bucket=owner["bucket"]) if self.of_buckets else scope_named(self.context, **owner)
+        scope = Scope(bucket=owner["bucket"]) if self.of_buckets else resolve_setting_scope(self.context, **owner)
         require_scope(setting, scope)
         if owner and (spelled := format_scope(self.context, scope).partition(" ")[2]) not in owner.values():
             raise InvalidField("", f"a file must call a {scope.level} by its name", hint=f"write {spelled}")

@@ -141,17 +141,17 @@ class UserHandler(Handler[UserEntry]):
             wanted, current, "admin", hint=f"write `admin: {str(current.admin).lower()}`, or add another user"
         )
         if wanted.policies:
-            iam.require_active(self.context)
+            iam.require_iam_support(self.context)
         if wanted.no_new_buckets:
             with attribute_errors_to("no_new_buckets"):
-                users.require_limitable(self.context, admin=wanted.admin)
+                users.require_restrictable_user(self.context, admin=wanted.admin)
         if wanted.minio_compatible != current.minio_compatible:
             require_version(self.context, "MinIO compatibility", entities.MINIO_USER_VERSION)
         if wanted.quota_all_regions != _UNLIMITED and self.view.federation() is None:
             raise InvalidField("quota_all_regions", "this cluster has no regions", hint="use `quota`")
 
     def _decode(self, row: UserRow) -> UserEntry:
-        attributes = self.view.iam(Entity.USER, row.name)
+        attributes = self.view.iam_attributes(Entity.USER, row.name)
         shared = self.view.federal_quota(Holder.USER, row.name) if self.view.federation() else NO_QUOTA
         return UserEntry(
             admin=row.admin,
@@ -198,7 +198,7 @@ class KeyHandler(Handler[KeyEntry]):
             hint = "add a key with another id, and remove this one once it is unused"
             require_unchanged(wanted, current, "user", "secret", "expires", "policy", hint=hint)
             return [switch]
-        iam.require_active(self.context)
+        iam.require_iam_support(self.context)
         reserve_name(self._ids_by_user[wanted.user], name, KEYS_PER_USER_MAX, "keys for one user")
         if not wanted.secret:
             raise InvalidField(
@@ -206,7 +206,7 @@ class KeyHandler(Handler[KeyEntry]):
             )
         users.check_given_key(AccessKey(id=name, secret=reveal_secret(wanted.secret)))
         if self.view.federation():
-            await users.require_new_to_regions(self.context, name)
+            await users.require_unused_key_id(self.context, name)
         fields: dict[str, object] = {"id": name, "user": wanted.user, "secret": reveal_secret(wanted.secret)}
         if wanted.expires:
             fields["expires_unix_ms"] = expires = (wanted.expires - _EPOCH) // _MILLISECOND
@@ -221,7 +221,7 @@ class KeyHandler(Handler[KeyEntry]):
         return [Call("Admin/DeleteAccessKey", {"id": name})]
 
     def _decode(self, row: AccessKeyRow, ring: Keyring) -> KeyEntry:
-        limits = self.view.iam(Entity.KEY, row.access_key)
+        limits = self.view.iam_attributes(Entity.KEY, row.access_key)
         return KeyEntry(
             user=row.user,
             secret=wrap_secret(decrypt_secret(ring, row.access_key, row.sealed_secret)),

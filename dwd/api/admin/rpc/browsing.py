@@ -33,7 +33,7 @@ from dwd.objects.context import object_info
 from dwd.objects.core.names import KEY, NULL
 from dwd.objects.encryption import NOT_ENCRYPTED
 from dwd.objects.revoked_links import LINK_ID_DIGITS, REVOKED_LINKS, link_id
-from dwd.objects.s3client.core.address import ServerAddress, check_endpoint
+from dwd.objects.s3client.core.address import ServerAddress, normalize_endpoint
 from dwd.objects.s3client.core.requests import Keys, Request, Signer
 from dwd.objects.values import NO_CONDITION, CopySource, Deletion, ObjectInfo, Precondition, Sighting, VersionRequest
 from dwd.pb.admin.v1 import browsing_pb2 as pb
@@ -124,7 +124,7 @@ class BrowsingServicer(Servicer, browsing_pb2_grpc.BrowsingServicer):
         return pb.DeleteListedObjectReply(existed=deletion.existed)
 
     async def ShareObject(self, request: pb.ShareObjectRequest, context: Context) -> pb.SharedObject:
-        link = await share(
+        link = await create_share_link(
             self._context,
             request.bucket,
             request.key,
@@ -141,13 +141,13 @@ class BrowsingServicer(Servicer, browsing_pb2_grpc.BrowsingServicer):
         )
 
     async def UnshareObject(self, request: pb.UnshareObjectRequest, context: Context) -> pb.UnshareObjectReply:
-        await revoke(self._context, request.link_id, by=str(peer_of(context)))
+        await revoke_share_link(self._context, request.link_id, by=str(peer_of(context)))
         federation = self._context.meta.view.federation()
         others = federation.other_regions() if federation else ()
         return pb.UnshareObjectReply(other_regions=[region.name for region in others if not region.witness])
 
 
-async def share(
+async def create_share_link(
     context: AdminContext, bucket: str, key: str, *, version: str, seconds: int, endpoint: str, by: str
 ) -> Link:
     """Creates a presigned link to an object. Raises InvalidArgument, NotFound or Conflict.
@@ -158,7 +158,9 @@ async def share(
         raise InvalidArgument(
             "share.lifetime", "the lifetime of a link must be between one second and seven days", hint="try 1h"
         )
-    address = ServerAddress(endpoint=check_endpoint(endpoint or _get_local_endpoint(context)), region=context.s3.region)
+    address = ServerAddress(
+        endpoint=normalize_endpoint(endpoint or _get_local_endpoint(context)), region=context.s3.region
+    )
     deadline = context.deadline()
     _ = await context.objects.head(OPERATOR, bucket, key, version=version, deadline=deadline)
     keys = await _keys_of(context, (await context.objects.bucket(OPERATOR, bucket, deadline=deadline)).owner)
@@ -173,11 +175,11 @@ async def share(
 
 
 def link_id_of_url(url: str) -> str:
-    """Returns the id of a link that `share` has made."""
+    """Returns the id of a link that `create_share_link` has made."""
     return link_id(url.rpartition("=")[2])
 
 
-async def revoke(context: AdminContext, link: str, *, by: str) -> None:
+async def revoke_share_link(context: AdminContext, link: str, *, by: str) -> None:
     """Revokes the link with this id in this region. Raises InvalidArgument, Busy, Conflict meta.version_needed."""
     if not re.fullmatch(f"[0-9a-f]{{{LINK_ID_DIGITS}}}", link):
         hint = "run `dwctl events --kind object.shared` to list link ids"
@@ -245,7 +247,9 @@ async def _keys_of(context: AdminContext, owner: str) -> Keys:
     account = await read_user(context, owner)
     await context.meta.refresh_view(deadline=context.deadline())
     unlimited = (
-        key for key in account.keys if context.meta.view.iam(Entity.KEY, key.access_key).keys() <= {GENERATION}
+        key
+        for key in account.keys
+        if context.meta.view.iam_attributes(Entity.KEY, key.access_key).keys() <= {GENERATION}
     )
     usable = [key for key in unlimited if Standing.DISABLED not in {key.standing, account.user.standing}]
     if not usable:

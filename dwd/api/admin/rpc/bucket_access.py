@@ -33,7 +33,7 @@ class BucketAccessServicer(Servicer, access_pb2_grpc.BucketAccessServicer):
                 "access.one_action", "exactly one action is required", hint="for example s3:GetObject"
             )
         (action,) = actions
-        if action.on_objects and not request.key:
+        if action.targets_object and not request.key:
             raise InvalidArgument("access.no_key", f"{action.label} requires an object key", hint="specify BUCKET/KEY")
         conditions = {key.lower(): (value,) for key, value in request.conditions.items()}
         for key in conditions:
@@ -75,7 +75,7 @@ class BucketAccessServicer(Servicer, access_pb2_grpc.BucketAccessServicer):
         return reply
 
     async def GetNewBuckets(self, request: pb.GetNewBucketsRequest, context: Context) -> pb.NewBuckets:
-        return pb.NewBuckets(classic=CLASSIC_BUCKETS.of(self._context.meta.view.topology()))
+        return pb.NewBuckets(classic=CLASSIC_BUCKETS.effective_value(self._context.meta.view.topology()))
 
     async def SetNewBuckets(self, request: pb.NewBuckets, context: Context) -> pb.NewBuckets:
         requested = parse_edit(CLASSIC_BUCKETS, "classic" if request.classic else None)
@@ -103,8 +103,10 @@ class BucketAccessServicer(Servicer, access_pb2_grpc.BucketAccessServicer):
             raise NotFound(
                 "user.not_found", f"user {name[:63]!r} not found", hint="run `dwctl user list` to list users"
             )
-        limits = meta.view.iam(Entity.KEY, key)
-        rights = await policies.build_user_rights(meta.view.iam(Entity.USER, name), key=limits.get(DOCUMENT, ""))
+        limits = meta.view.iam_attributes(Entity.KEY, key)
+        rights = await policies.build_user_rights(
+            meta.view.iam_attributes(Entity.USER, name), key=limits.get(DOCUMENT, "")
+        )
         refusals = {
             "the user is disabled": user.standing is Standing.DISABLED,
             "the key is disabled": row is not None and row.standing is Standing.DISABLED,

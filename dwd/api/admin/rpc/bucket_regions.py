@@ -23,7 +23,7 @@ from dwd.base.strong_buckets import PactState
 from dwd.meta.freshness import FRESHNESS_SECONDS
 from dwd.meta.view import ControlView
 from dwd.objects.read_through import open_seeding
-from dwd.objects.replication import refuse_old_disks, refuse_stale_copies, validate_data_regions
+from dwd.objects.replication import refuse_stale_copies, require_catch_up_sources, validate_data_regions
 from dwd.pb.admin.v1 import bucket_regions_pb2 as pb
 from dwd.pb.admin.v1 import bucket_regions_pb2_grpc
 from dwd.regions.strong.core import bucket_config
@@ -85,7 +85,7 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
             await switch.turn_on(bucket, settings, deadline=deadline)
         elif level is not None and strong_config is not None:
             await switch.turn_off(strong_config, deadline=deadline)
-        waits_for = await switch.finish(bucket, patience_seconds=SWITCH_SECONDS, deadline=deadline)
+        waits_for = await switch.finish_transition(bucket, patience_seconds=SWITCH_SECONDS, deadline=deadline)
         if (
             level is Consistency.STRONG
             and not waits_for
@@ -111,8 +111,8 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
         objects, deadline = self._context.regions.objects, self._context.deadline()
         if not request.with_stale_copies:
             await refuse_stale_copies(objects, federation, request.bucket, before, after, deadline=deadline)
-        await refuse_old_disks(objects, federation, before, after)
-        return after.as_successor_of(before, federation, objects.clock.unix_ms())
+        await require_catch_up_sources(objects, federation, before, after)
+        return after.plan_seeding(before, federation, objects.clock.unix_ms())
 
     def _require_survival(
         self, bucket: str, federation: Federation, settings: Replication, level: Consistency | None

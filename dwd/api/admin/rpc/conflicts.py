@@ -33,7 +33,7 @@ from dwd.regions.conflicts import inbox
 from dwd.regions.conflicts.hook import Webhooks, merge_with_hook, missing_hook_error
 from dwd.regions.conflicts.inbox import parse_conflict_id
 from dwd.regions.conflicts.resolution import OpenConflict, default_conflict_suffix
-from dwd.regions.conflicts.strategies import explain_merge_obstacle, plan_for, resolver_region, writer_of
+from dwd.regions.conflicts.strategies import explain_merge_obstacle, plan_resolution, resolver_region, writer_of
 
 PREVIEW_BYTES = 1_024
 KEEP_DAYS_MAX = 3_650
@@ -155,7 +155,7 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
     async def _find_conflict(self, row: BucketRow, key: str, conflict_id: str) -> ConflictRecord:
         KEY.check(key)
         dot = inbox.parse_conflict_id(conflict_id) if conflict_id else None
-        return await inbox.find(self._context.meta, row.name, key, dot, deadline=self._context.deadline())
+        return await inbox.find_conflict(self._context.meta, row.name, key, dot, deadline=self._context.deadline())
 
     async def _read_preview(self, row: BucketRow, side: ObjectRow) -> tuple[bytes, str]:
         """Returns the first bytes of a version in the conflict, or why they cannot be read."""
@@ -179,7 +179,7 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
         )
 
     def _describe_conflict(self, row: BucketRow, record: ConflictRecord, config: FederationConfig) -> pb.ConflictInfo:
-        plan = plan_for(record, self._context.meta.view.replication(row.name), config, row.versioning)
+        plan = plan_resolution(record, self._context.meta.view.replication(row.name), config, row.versioning)
         current = _describe_side(record.current, record.current_object, config)
         conflicting = _describe_side(record.loser, record.loser_row, config)
         return pb.ConflictInfo(

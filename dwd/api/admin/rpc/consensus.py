@@ -70,7 +70,7 @@ class ConsensusServicer(Servicer, consensus_pb2_grpc.ConsensusServicer):
         return pb.PrepareRecoveryReply()
 
     async def CommitRecovery(self, request: pb.CommitRecoveryRequest, context: Context) -> pb.CommitRecoveryReply:
-        await recovery.commit_here(self._context, request.epoch)
+        await recovery.execute_saved_order(self._context, request.epoch)
         return pb.CommitRecoveryReply()
 
 

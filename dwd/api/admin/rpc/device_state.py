@@ -6,7 +6,7 @@ from dwd.api.admin.context import DeviceReport
 from dwd.base.units import format_bytes
 
 
-def state_of(report: DeviceReport) -> tuple[str, str]:
+def describe_device_state(report: DeviceReport) -> tuple[str, str]:
     """Returns the device's state and the reason for it. The reason is empty for a healthy device."""
     if report.failed:
         return ("rebuilding" if report.rebuilding else "failed"), report.failed

@@ -9,7 +9,7 @@ from functools import partial
 
 from dwd.api.admin.context import AdminContext, DeviceReport
 from dwd.api.admin.rpc.base import Context, Servicer, call_nodes
-from dwd.api.admin.rpc.device_state import full_since_unix_ms, state_of
+from dwd.api.admin.rpc.device_state import describe_device_state, full_since_unix_ms
 from dwd.api.admin.settings.changes import change, parse_edit
 from dwd.base.ids import DeviceId, NodeId, hex_id, parse_hex_id
 from dwd.base.units import DAY_SECONDS
@@ -31,7 +31,7 @@ class DevicesServicer(Servicer, devices_pb2_grpc.DevicesServicer):
     async def SetScrubPeriod(self, request: pb.SetScrubPeriodRequest, context: Context) -> pb.SetScrubPeriodReply:
         requested = parse_edit(PERIOD_DAYS, str(request.days) if request.days else None, code="scrub.bad_period")
         await change(self._context, [requested], by=str(peer_of(context)))
-        return pb.SetScrubPeriodReply(days=PERIOD_DAYS.of(self._context.meta.view.topology()))
+        return pb.SetScrubPeriodReply(days=PERIOD_DAYS.effective_value(self._context.meta.view.topology()))
 
     async def OrderScrub(self, request: pb.OrderScrubRequest, context: Context) -> pb.ListDevicesReply:
         scrub = self._context.scrub
@@ -104,7 +104,7 @@ def _describe_device(topology: Topology, row: DeviceRow, report: DeviceReport | 
         return info
     info.path, info.used_bytes, info.free_bytes, info.total_bytes = report.path, report.used, report.free, report.total
     info.reserve_bytes, info.fragments, info.errors = report.reserve, report.fragments, report.errors
-    state, reason = state_of(report)
+    state, reason = describe_device_state(report)
     if not final and reason:
         info.state, info.reason, info.missing = state, reason, report.missing
         info.full_since_unix_ms = full_since_unix_ms(report, now_ms)

@@ -79,7 +79,7 @@ class FailoversServicer(Servicer, failover_pb2_grpc.FailoversServicer):
         return _describe_health(await failover.read_health_matrix(), config.region_by_name(request.name))
 
     def _describe_automatic(self, config: FederationConfig) -> pb.AutoFailover:
-        hold_ms = transitions.compute_hold_ms(config, self._context.clock.unix_ms())
+        hold_ms = transitions.compute_cooldown_ms(config, self._context.clock.unix_ms())
         return pb.AutoFailover(after_seconds=config.auto_failover_seconds, held_seconds=hold_ms / 1000 or None)
 
 

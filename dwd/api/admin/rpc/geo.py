@@ -118,7 +118,7 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
     async def RetryDeadLetters(self, request: pb.RetryDeadLettersRequest, context: Context) -> pb.RetryDeadLettersReply:
         meta, deadline, reply = self._context.meta, self._context.deadline(), pb.RetryDeadLettersReply()
         for bucket, region in await self._find_dead_letters(request.which):
-            reply.retried += await dead_letters.retry(
+            reply.retried += await dead_letters.retry_dead_letters(
                 meta, bucket, region.number, key=request.which.key, force=request.force, deadline=deadline
             )
         return reply

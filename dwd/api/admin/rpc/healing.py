@@ -90,7 +90,8 @@ class HealingServicer(Servicer, heal_pb2_grpc.HealingServicer):
         await change(self._context, requested, by=str(peer_of(context)))
         topology = self._context.meta.view.topology()
         return pb.SetHealingReply(
-            pace=PACE.kind.store(PACE.of(topology)), exposure_minutes=EXPOSURE_MINUTES.of(topology)
+            pace=PACE.kind.store(PACE.effective_value(topology)),
+            exposure_minutes=EXPOSURE_MINUTES.effective_value(topology),
         )
 
 
@@ -170,8 +171,8 @@ def sum_heal_status(
     topology = context.meta.view.topology()
     total = pb.HealStatusReply(
         answered_by=hex_id(context.node),
-        objective_minutes=EXPOSURE_MINUTES.of(topology),
-        pace=PACE.kind.store(PACE.of(topology)),
+        objective_minutes=EXPOSURE_MINUTES.effective_value(topology),
+        pace=PACE.kind.store(PACE.effective_value(topology)),
         by_shard=True,
     )
     classes = {urgency.name.lower(): pb.HealClass(name=urgency.name.lower()) for urgency in Urgency}

@@ -25,7 +25,7 @@ from dwd.objects.access.principals import ROLE, user_arn
 from dwd.objects.iam import oidc
 from dwd.objects.iam.issuer import SECONDS_DEFAULT, SECONDS_LIMIT, SECONDS_MIN, ensure_sealing_key
 from dwd.objects.iam.key_use import read_last_uses
-from dwd.objects.iam.policies import BUILT_IN, document_of
+from dwd.objects.iam.policies import BUILT_IN, read_policy_document
 from dwd.pb.admin.v1 import admin_pb2, iam_pb2_grpc
 from dwd.pb.admin.v1 import iam_pb2 as pb
 from dwd.runtime.turns import run_in_steps
@@ -39,7 +39,7 @@ PROVIDER_CHARACTERS_MAX = 128 * KIB
 class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
     async def PutIamPolicy(self, request: pb.PutIamPolicyRequest, context: Context) -> pb.IamPolicy:
         document = await iam.validate_policy(request.document, self._context)
-        await iam.put(self._context, Entity.POLICY, request.name, {DOCUMENT: document})
+        await iam.put_entity(self._context, Entity.POLICY, request.name, {DOCUMENT: document})
         reply = self._describe_policy(request.name)
         reply.absent_keys.extend(list_absent_keys((await run_in_steps(read_policy(document.encode(), None))).keys))
         return reply
@@ -51,7 +51,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
             else iam.read_entity(self._context, Entity.POLICY, request.name)
         )
         policy = self._describe_policy(request.name)
-        policy.document = document_of(self._context.meta.view, request.name)
+        policy.document = read_policy_document(self._context.meta.view, request.name)
         return policy
 
     async def ListIamPolicies(self, request: pb.ListIamRequest, context: Context) -> pb.ListIamPoliciesReply:
@@ -140,15 +140,15 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         return await self._delete(Entity.ROLE, request.name, *trusted)
 
     async def PutOidcProvider(self, request: pb.OidcProvider, context: Context) -> pb.OidcProvider:
-        iam.require_active(self._context)
+        iam.require_iam_support(self._context)
         attributes = {
             entities.ISSUER: request.issuer,
             entities.AUDIENCES: json.dumps(list(request.audiences)),
             entities.AUTHORITY: request.authority,
             entities.KEYS: request.key_set,
         }
-        await require_usable_provider(oidc.Provider.of(attributes))
-        await iam.put(self._context, Entity.PROVIDER, request.name, attributes)
+        await require_usable_provider(oidc.Provider.from_attributes(attributes))
+        await iam.put_entity(self._context, Entity.PROVIDER, request.name, attributes)
         return self._describe_provider(request.name)
 
     async def ListOidcProviders(self, request: pb.ListIamRequest, context: Context) -> pb.ListOidcProvidersReply:
@@ -178,11 +178,13 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         row, meta = await users.set_access_key(self._context, request.id, enabled=None), self._context.meta
         await self._refresh_view()
         key = key_message(meta.view, row, await read_last_uses(meta, self._context.clock))
-        key.policy = meta.view.iam(Entity.KEY, row.access_key).get(DOCUMENT, "")
+        key.policy = meta.view.iam_attributes(Entity.KEY, row.access_key).get(DOCUMENT, "")
         return key
 
     async def VerifyAccessKey(self, request: pb.VerifyAccessKeyRequest, context: Context) -> pb.VerifyAccessKeyReply:
-        return pb.VerifyAccessKeyReply(matches=await users.has_secret(self._context, request.id, request.secret))
+        return pb.VerifyAccessKeyReply(
+            matches=await users.matches_key_secret(self._context, request.id, request.secret)
+        )
 
     async def _set_attachment(self, request: pb.IamAttachment, *, present: bool) -> pb.IamPolicy:
         named = {Entity.USER: request.users, Entity.GROUP: request.groups, Entity.ROLE: request.roles}
@@ -208,7 +210,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         if removed:
             await self._refresh_view()
         for name in removed:
-            if reference not in self._context.meta.view.iam(kind, name):
+            if reference not in self._context.meta.view.iam_attributes(kind, name):
                 message = f"{kind.label} {name[:128]!r} does not have {reference[:140].replace(':', ' ', 1)}"
                 raise NotFound("iam.not_linked", message, hint=f"see `dwctl {kind.label} list`")
         return [
@@ -240,13 +242,13 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         return pb.IamPolicy(name=name, built_in=name in BUILT_IN, users=holders[0], groups=holders[1], roles=holders[2])
 
     def _describe_group(self, name: str) -> pb.IamGroup:
-        policies = Entity.POLICY.list_referenced(self._context.meta.view.iam(Entity.GROUP, name))
+        policies = Entity.POLICY.list_referenced(self._context.meta.view.iam_attributes(Entity.GROUP, name))
         return pb.IamGroup(
             name=name, users=self._list_holders(Entity.USER, Entity.GROUP.reference(name)), policies=policies
         )
 
     def _describe_role(self, name: str) -> pb.IamRole:
-        role = self._context.meta.view.iam(Entity.ROLE, name)
+        role = self._context.meta.view.iam_attributes(Entity.ROLE, name)
         claims = json.loads(role.get(entities.CLAIMS, "{}"))
         return pb.IamRole(
             name=name,
@@ -260,7 +262,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         )
 
     def _describe_provider(self, name: str) -> pb.OidcProvider:
-        attributes = self._context.meta.view.iam(Entity.PROVIDER, name)
+        attributes = self._context.meta.view.iam_attributes(Entity.PROVIDER, name)
         audiences = json.loads(attributes.get(entities.AUDIENCES, "[]"))
         provider = pb.OidcProvider(name=name, issuer=attributes.get(entities.ISSUER, ""), audiences=audiences)
         if sign_on := SingleSignOn(self._context).providers().get(name):

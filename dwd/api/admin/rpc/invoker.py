@@ -16,7 +16,7 @@ from dwd.api.admin.rpc.handlers import Servicers, resolve_method
 from dwd.api.admin.rpc.middleware import calls
 from dwd.api.admin.rpc.middleware.interceptor import record_caller
 from dwd.api.plugins.access import PREFIX
-from dwd.api.plugins.registry import METHODS, require_method
+from dwd.api.plugins.registry import METHODS, require_may_call
 from dwd.base.errors import DwError, PermissionDenied
 from dwd.base.frozen import frozen
 from dwd.meta.core.control.rows import Role
@@ -58,7 +58,7 @@ class AdminInvoker:
         """
         method = PREFIX + request.action
         try:
-            require_method(role, method)
+            require_may_call(role, method)
         except PermissionDenied:
             with suppress(DwError):
                 calls.populate_request(request, message())

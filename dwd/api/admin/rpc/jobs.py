@@ -8,7 +8,7 @@ from functools import partial
 
 from dwd.api.admin.context import TRANSFER_SECONDS, AdminContext
 from dwd.api.admin.filters import make_unknown_word_error
-from dwd.api.admin.job_access import require_change, require_job, require_start
+from dwd.api.admin.job_access import require_job_permission, require_may_change, require_may_start
 from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.rpc.events import event_message
 from dwd.api.admin.rpc.why_snapshot import take_snapshot
@@ -40,7 +40,7 @@ If a job already exists, StartJob names its creator only if that was a person.
 class JobsServicer(Servicer, jobs_pb2_grpc.JobsServicer):
     async def PlanJob(self, request: pb.PlanJobRequest, context: Context) -> pb.JobPlanInfo:
         if request.kind in JOBS and JOBS[request.kind].costly_plan:
-            require_job(self._context.role_of(peer_of(context)), request.kind, request.arguments)
+            require_job_permission(self._context.role_of(peer_of(context)), request.kind, request.arguments)
         arguments = dict(request.arguments)
         plan, plan_hash = await self._context.jobs.plan(request.kind, arguments, force=request.force)
         return pb.JobPlanInfo(
@@ -56,7 +56,7 @@ class JobsServicer(Servicer, jobs_pb2_grpc.JobsServicer):
         )
 
     async def StartJob(self, request: pb.StartJobRequest, context: Context) -> pb.StartJobReply:
-        await require_start(self._context, self._context.role_of(peer_of(context)), request.kind, request.arguments)
+        await require_may_start(self._context, self._context.role_of(peer_of(context)), request.kind, request.arguments)
         job, existed = await self._context.jobs.start(
             request.kind,
             dict(request.arguments),
@@ -104,7 +104,7 @@ class JobsServicer(Servicer, jobs_pb2_grpc.JobsServicer):
         deadline = self._context.deadline()
         existing = await self._context.jobs.get(parse_job_name(request.job), deadline=deadline)
         role = self._context.role_of(peer_of(context))
-        await require_change(self._context, role, existing)
+        await require_may_change(self._context, role, existing)
         row = await self._context.jobs.ask(existing.job, action, deadline=deadline)
         return job_info(self._context, row)
 

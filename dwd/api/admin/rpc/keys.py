@@ -55,7 +55,9 @@ class KeysServicer(Servicer, keys_pb2_grpc.KeysServicer):
         return reply
 
     async def SetNamedKey(self, request: pb.SetNamedKeyRequest, context: Context) -> pb.NamedKey:
-        reply = await self._replicate(await keys.set_named_key(self._context, request.name, enabled=request.enabled))
+        reply = await self._replicate(
+            await keys.set_named_key_enabled(self._context, request.name, enabled=request.enabled)
+        )
         if not request.enabled:
             lock_warning = await keys.warn_of_locked_objects(self._context, request.name)
             others = [await warn(self._context) for warn in await KEY_WARNINGS.in_use(self._context)]
@@ -102,5 +104,5 @@ def _describe_named_key(context: AdminContext, row: NamedKeyRow) -> pb.NamedKey:
 
 def _describe_defaults(context: AdminContext) -> pb.Defaults:
     topology = context.meta.view.topology()
-    encryption = keys.ON if DEFAULT_ENCRYPTION.of(topology) else keys.OFF
-    return pb.Defaults(compression=DEFAULT_COMPRESSION.of(topology), encryption=encryption)
+    encryption = keys.ON if DEFAULT_ENCRYPTION.effective_value(topology) else keys.OFF
+    return pb.Defaults(compression=DEFAULT_COMPRESSION.effective_value(topology), encryption=encryption)

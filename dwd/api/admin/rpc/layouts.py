@@ -28,7 +28,9 @@ class LayoutsServicer(Servicer, layout_pb2_grpc.LayoutsServicer):
 
     async def PlanLayout(self, request: pb.PlanLayoutRequest, context: Context) -> pb.LayoutPlan:
         if request.revert:
-            planned = await layouts.revert(self._context, LayoutEpoch(request.revert_epoch), dry_run=request.dry_run)
+            planned = await layouts.plan_revert(
+                self._context, LayoutEpoch(request.revert_epoch), dry_run=request.dry_run
+            )
         else:
             planned = await layouts.plan(self._context, _parse_what_if(self._context, request))
         return _describe_plan(self._context, planned)
@@ -69,7 +71,7 @@ def _parse_what_if(context: AdminContext, request: pb.PlanLayoutRequest) -> What
 
 async def _describe_layout(context: AdminContext, profile_name: str) -> pb.LayoutView:
     topology, layout = context.meta.view.topology(), layouts.get_current_layout(context)
-    view = pb.LayoutView(automatic=AUTOMATIC_LAYOUT.of(topology))
+    view = pb.LayoutView(automatic=AUTOMATIC_LAYOUT.effective_value(topology))
     if topology.staged_layout is not None:
         staged = topology.staged_layout
         view.staged.epoch, view.staged.staged_unix_ms = staged.epoch, stamp_ms(staged.staged)

@@ -115,7 +115,7 @@ def _plan_membership(
     if request.verb == _Verb.AUTO:
         return None, (TURNING,) if request.voters else ()
     node = node_named(context.meta.view.topology(), request.node).node
-    base = present or pins.pin_current_members(status.group, status.configuration)
+    base = present or pins.make_pin_from_members(status.group, status.configuration)
     requested = _apply_verb(base, request, node)
     return requested, pins.check_membership_change(
         status.configuration, requested, reachable=_find_reachable(context, status), force=request.force

@@ -82,11 +82,11 @@ class OperatorsServicer(Servicer, operators_pb2_grpc.OperatorsServicer):
 
 
 def operator_info(row: OperatorRow, now_ms: int) -> pb.OperatorInfo:
-    alarm = operators.alarm_of_operator(row, now_ms)
+    alarm = operators.get_operator_expiry_alarm(row, now_ms)
     return pb.OperatorInfo(
         name=row.name,
         role=role_name(row.role),
-        state=operators.state_of(row, now_ms),
+        state=operators.get_operator_state(row, now_ms),
         ends_unix_ms=row.expires_unix_ms,
         created_unix_ms=stamp_ms(row.created),
         changed_unix_ms=stamp_ms(row.changed),

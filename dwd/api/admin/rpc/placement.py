@@ -12,7 +12,7 @@ from dwd.base.ids import hex_id
 from dwd.base.versions import CURRENT
 from dwd.blocks.healing.core.needs import BlockNeeds
 from dwd.blocks.placement.core.profiles import Kind, parse_scheme
-from dwd.blocks.reader import locations
+from dwd.blocks.reader import locate_fragments
 from dwd.meta.core.shard.queries import GetObject
 from dwd.meta.core.shard.rows import PlacedBlock
 from dwd.objects.context import require_object
@@ -72,7 +72,7 @@ def _describe_block(context: AdminContext, placed: PlacedBlock) -> pb.BlockPlace
 
 
 def _describe_fragments(context: AdminContext, row: StoredBlock) -> Iterator[pb.FragmentPlacement]:
-    scheme, device_by_index = parse_scheme(row.profile), locations(context.topology, row)
+    scheme, device_by_index = parse_scheme(row.profile), locate_fragments(context.topology, row)
     devices, members = context.topology.devices(), context.meta.view.topology()
     handed_off = {handoff.index for handoff in row.handoffs}
     for index in range(scheme.fragments):

@@ -18,7 +18,7 @@ from dwd.pb.admin.v1 import profiles_pb2_grpc
 
 class ProfilesServicer(Servicer, profiles_pb2_grpc.ProfilesServicer):
     async def ListProfiles(self, request: pb.ListProfilesRequest, context: Context) -> pb.ListProfilesReply:
-        domains = profiles.domains(self._context)
+        domains = profiles.get_failure_domains(self._context)
         return pb.ListProfilesReply(
             profiles=[_describe_profile(parse_profile(name), domains) for name in profiles.LISTED],
             cluster=str(domains),

@@ -78,7 +78,9 @@ def add_capacity(context: AdminContext, reply: pb.ClusterStatusReply) -> None:
     layout, settings = _find_layout(context), context.meta.view.topology()
     if layout is None:
         return
-    choice = choose_for_layout(Policy(profile=DEFAULT_PROFILE.of(settings), goal=GOAL.of(settings)), layout, settings)
+    choice = choose_for_layout(
+        Policy(profile=DEFAULT_PROFILE.effective_value(settings), goal=GOAL.effective_value(settings)), layout, settings
+    )
     profile = choice.meanwhile or choice.profile
     reported = {info.id: info for info in reply.devices if info.total_bytes and info.state not in {"failed", "hung"}}
     infos = {placed.device: info for placed in layout.devices if (info := reported.get(hex_id(placed.device)))}
@@ -104,7 +106,11 @@ def _divide_free_space(infos: Mapping[DeviceId, pb.DeviceInfo]) -> dict[DeviceId
 def _is_outdated(context: AdminContext, layout: Layout) -> bool:
     """Returns whether the layout is about to be replaced, because devices were added or removed."""
     members = set(layout_devices(list(context.topology.devices().values())))
-    return bool(members) and members != set(layout.devices) and AUTOMATIC_LAYOUT.of(context.meta.view.topology())
+    return (
+        bool(members)
+        and members != set(layout.devices)
+        and AUTOMATIC_LAYOUT.effective_value(context.meta.view.topology())
+    )
 
 
 def _find_layout(context: AdminContext) -> Layout | None:

@@ -320,7 +320,7 @@ async def _execute_order_on_node(context: AdminContext, order: RecoveryOrder, no
         await call(stub_of(context, node).CommitRecovery, request, seconds=COMMIT_SECONDS, mutation=True)
 
 
-async def commit_here(context: AdminContext, epoch: int) -> None:
+async def execute_saved_order(context: AdminContext, epoch: int) -> None:
     """Executes the saved order for `epoch` on this node. Raises Conflict if that order was not saved here."""
     if context.recovery.epoch == epoch:
         return

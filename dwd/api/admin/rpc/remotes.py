@@ -9,7 +9,7 @@ from dwd.meta.core.control.rows import RemoteRow
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.s3client.core.features import Features
 from dwd.objects.transfer.mirrors import Mirror, list_mirrors
-from dwd.objects.transfer.remote_features import features_of
+from dwd.objects.transfer.remote_features import read_common_features
 from dwd.pb.admin.v1 import remotes_pb2 as pb
 from dwd.pb.admin.v1 import remotes_pb2_grpc
 
@@ -33,12 +33,12 @@ class RemotesServicer(Servicer, remotes_pb2_grpc.RemotesServicer):
     async def ListRemotes(self, request: pb.ListRemotesRequest, context: Context) -> pb.ListRemotesReply:
         rows = await remotes.list_remotes(self._context)
         topology = self._context.meta.view.topology()
-        return pb.ListRemotesReply(remotes=[remote_info(row, features_of(topology, row)) for row in rows])
+        return pb.ListRemotesReply(remotes=[remote_info(row, read_common_features(topology, row)) for row in rows])
 
     async def ListRemoteBuckets(
         self, request: pb.ListRemoteBucketsRequest, context: Context
     ) -> pb.ListRemoteBucketsReply:
-        return pb.ListRemoteBucketsReply(buckets=await self._context.remotes.bucket_names(request.name))
+        return pb.ListRemoteBucketsReply(buckets=await self._context.remotes.list_bucket_names(request.name))
 
     async def GetRemoteBucketPolicy(
         self, request: pb.GetRemoteBucketPolicyRequest, context: Context

@@ -11,7 +11,7 @@ from dwd.api.admin.context import OPERATOR, PEER_SECONDS, AdminContext
 from dwd.api.admin.join_request import JoiningNode
 from dwd.api.admin.rpc import objects, status, workers
 from dwd.api.admin.rpc.base import Context
-from dwd.api.admin.scopes import covers, scope_of
+from dwd.api.admin.scopes import is_bucket_in_scope, scope_of
 from dwd.base.errors import InvalidArgument, NotFound, PermissionDenied
 from dwd.base.ids import NodeId, hex_id, parse_hex_id, stamp_ms
 from dwd.base.limits import LIST_PAGE_MAX
@@ -58,7 +58,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
             domain=Domain(region=request.region, zone=request.zone, rack=request.rack),
             version_newest=max(OLDEST, request.version_newest),
         )
-        admitted = await joins.join(self._context, peer.name, joining)
+        admitted = await joins.admit_node(self._context, peer.name, joining)
         return pb.JoinReply(
             cluster_id=self._context.cluster,
             certificate=admitted.certificate,
@@ -110,7 +110,9 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
             scope_of(self._context.meta.view, peer.name, peer.key),
             await self._list_buckets(request, deadline),
         )
-        visible = {info.name: _describe_bucket(info, self._context) for info in buckets if covers(scope, info.name)}
+        visible = {
+            info.name: _describe_bucket(info, self._context) for info in buckets if is_bucket_in_scope(scope, info.name)
+        }
         if not request.without_usage:
             await self._add_usage(visible, deadline)
         return pb.ListBucketsReply(buckets=visible.values())
@@ -263,7 +265,7 @@ def _describe_bucket(info: BucketInfo, context: AdminContext) -> pb.Bucket:
 
 
 def _describe_user(control: ControlView, view: users.UserView, uses: Mapping[str, int]) -> pb.User:
-    attributes = control.iam(Entity.USER, view.user.name)
+    attributes = control.iam_attributes(Entity.USER, view.user.name)
     return pb.User(
         name=view.user.name,
         admin=view.user.admin,
@@ -279,7 +281,7 @@ def _describe_user(control: ControlView, view: users.UserView, uses: Mapping[str
 
 
 def key_message(control: ControlView, row: AccessKeyRow, uses: Mapping[str, int]) -> pb.AccessKey:
-    limits, used = control.iam(Entity.KEY, row.access_key), uses.get(row.access_key, 0)
+    limits, used = control.iam_attributes(Entity.KEY, row.access_key), uses.get(row.access_key, 0)
     return pb.AccessKey(
         id=row.access_key,
         user=row.user,

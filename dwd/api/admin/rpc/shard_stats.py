@@ -45,7 +45,7 @@ async def _read_shard_stats(context: AdminContext, group: GroupId) -> pb.ShardFi
                 counts = await context.meta.counts(group, deadline=context.deadline(FIGURES_SECONDS))
             else:
                 counts = await context.meta.read_local_counts(group)
-                age = context.host.silent_seconds(group)
+                age = context.host.seconds_without_leader(group)
                 if age is not None:
                     figures.age_seconds = age
     except (TimeoutError, DwError):

@@ -15,7 +15,7 @@ from dwd.cluster.sharding.core.criteria import CRITERIA, Mode, format_node_range
 from dwd.cluster.sharding.core.facts import ShardFacts
 from dwd.cluster.sharding.core.forecast import ERROR_MAX, HORIZON, Forecaster
 from dwd.cluster.sharding.core.keys import Spread, find_load_median, key_text
-from dwd.cluster.sharding.core.rules import Rules, rules_of
+from dwd.cluster.sharding.core.rules import Rules, read_sharding_rules
 from dwd.cluster.sharding.core.split_policy import describe_load_spread
 from dwd.cluster.sharding.rpc.reports import encode_load, encode_report
 from dwd.cluster.sharding.store import DECISIONS_KEPT
@@ -44,7 +44,7 @@ class ShardsServicer(Servicer, shards_pb2_grpc.ShardsServicer):
         )
         return pb.ShowShardReply(
             shard=self._describe_shards((shard,), rules)[0],
-            pressure=str(rules.pressure(shard)),
+            pressure=str(rules.highest_pressure(shard)),
             spread=median.spread,
             spread_words=describe_load_spread(median),
             load_median_hex=median.key.hex() if median.spread is Spread.SHARED else "",
@@ -125,7 +125,7 @@ class ShardsServicer(Servicer, shards_pb2_grpc.ShardsServicer):
         return pb.TellShardsReply(reports=map(encode_report, reports))
 
     def _read_rules(self) -> Rules:
-        return rules_of(self._context.meta.view.topology())
+        return read_sharding_rules(self._context.meta.view.topology())
 
     def _describe_shards(self, shards: tuple[ShardFacts, ...], rules: Rules) -> list[pb.ShardInfo]:
         view = self._context.meta.view
@@ -143,7 +143,7 @@ class ShardsServicer(Servicer, shards_pb2_grpc.ShardsServicer):
                     objects=shard.objects,
                     bytes=shard.bytes,
                     load=encode_load(shard.load),
-                    pressure=rules.pressure(shard).share,
+                    pressure=rules.highest_pressure(shard).share,
                     job=job_name(job.job) if job else "",
                     job_kind=job.kind if job else "",
                 )

@@ -13,7 +13,7 @@ from dwd.api.admin.points import CLUSTER_STATUS, NODE_STATUS
 from dwd.api.admin.regions import summarize_regions
 from dwd.api.admin.rpc.base import Context, Servicer, call_nodes
 from dwd.api.admin.rpc.cluster_health import assess_health
-from dwd.api.admin.rpc.device_state import full_since_unix_ms, state_of
+from dwd.api.admin.rpc.device_state import describe_device_state, full_since_unix_ms
 from dwd.api.admin.rpc.protection import add_capacity, add_protection, report_local_protection
 from dwd.api.admin.rpc.shard_stats import add_local_stats, add_stats, count_buckets_if_fresh
 from dwd.api.plugins.access import role_name
@@ -87,13 +87,13 @@ async def collect_node_status(context: AdminContext) -> pb.NodeStatusReply:
             node=hex_id(context.node),
             path=device.path,
             weight=device.weight,
-            state=state_of(device)[0],
+            state=describe_device_state(device)[0],
             used_bytes=device.used,
             free_bytes=device.free,
             total_bytes=device.total,
             file_system_id=device.file_system_id,
             fragments=device.fragments,
-            reason=state_of(device)[1],
+            reason=describe_device_state(device)[1],
             full_since_unix_ms=full_since_unix_ms(device, now_ms),
         )
         for device in await context.blocks.devices()
@@ -127,7 +127,7 @@ async def cluster_status(context: AdminContext) -> pb.ClusterStatusReply:
     reply.now_unix_ms = context.clock.unix_ms()
     reply.authorities.extend(authority_infos(topology, reply.now_unix_ms))
     reply.redundancy.single_copy_buckets = count_single_copy_buckets(context.meta.view, context.topology)
-    add_answers(reply, topology, context.meta.groups(), replies, buckets=count_buckets_if_fresh(context))
+    merge_node_statuses(reply, topology, context.meta.groups(), replies, buckets=count_buckets_if_fresh(context))
     add_capacity(context, reply)
     reply.reasons.extend(certificate_alarms(reply.nodes, reply.authorities, reply.now_unix_ms))
     _add_operators(reply, context.meta.view.operators().operators)
@@ -139,7 +139,7 @@ async def cluster_status(context: AdminContext) -> pb.ClusterStatusReply:
     return reply
 
 
-def add_answers(
+def merge_node_statuses(
     reply: pb.ClusterStatusReply,
     topology: Topology,
     groups: Sequence[GroupId],
@@ -154,7 +154,7 @@ def add_answers(
     _add_groups(reply, groups, replies.values())
     _add_quarantines(reply, replies)
     add_stats(reply, [group for group in groups if group_kind(group) == "shard"], replies.values(), buckets=buckets)
-    reply.redundancy.meaning = FULLY_REDUNDANT.of(topology)
+    reply.redundancy.meaning = FULLY_REDUNDANT.effective_value(topology)
     assess_health(reply)
     add_protection(reply, replies.values())
 

@@ -45,7 +45,7 @@ class TokensServicer(Servicer, tokens_pb2_grpc.TokensServicer):
             role=row.role.name.lower(),
             user=row.user,
             scopes=[pb.Scope(bucket=s.bucket, prefix=s.prefix, access=_ACCESS_NAMES[s.access]) for s in row.scopes],
-            state=tokens.state_of(row, self._context.clock.unix_ms()),
+            state=tokens.get_token_state(row, self._context.clock.unix_ms()),
             expires_unix_ms=row.expires_unix_ms,
             created_unix_ms=stamp_ms(row.created),
             changed_unix_ms=stamp_ms(row.changed),

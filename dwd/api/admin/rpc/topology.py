@@ -15,7 +15,7 @@ from dwd.cluster.survival.core.loss_analysis import Cost, LossAnalysis
 from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
 from dwd.cluster.survival.core.tree import LEVELS, build_domain_tree
 from dwd.meta.core.absences import AbsenceKind, list_absences
-from dwd.meta.core.control.lookup import node_named, zone_named
+from dwd.meta.core.control.lookup import node_named, nodes_in_zone
 from dwd.meta.core.control.queries import GetBucket, GetTopology
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import topology_pb2 as pb
@@ -67,13 +67,15 @@ class TopologyServicer(Servicer, topology_pb2_grpc.TopologyServicer):
             for dead_node in await self._context.survival.autopilot.review_dead_nodes()
         ]
         topology = self._context.meta.view.topology()
-        return pb.ShowAutopilotReply(enabled=AUTOPILOT.of(topology), grace_seconds=GRACE.of(topology), nodes=nodes)
+        return pb.ShowAutopilotReply(
+            enabled=AUTOPILOT.effective_value(topology), grace_seconds=GRACE.effective_value(topology), nodes=nodes
+        )
 
     async def SetMaintenance(self, request: pb.SetMaintenanceRequest, context: Context) -> pb.SetMaintenanceReply:
         meta, survival, by = self._context.meta, self._context.survival, str(peer_of(context))
         topology = meta.view.topology()
         named = [node_named(topology, name) for name in request.nodes]
-        rows = list(dict.fromkeys([*named, *(zone_named(topology, request.zone) if request.zone else ())]))
+        rows = list(dict.fromkeys([*named, *(nodes_in_zone(topology, request.zone) if request.zone else ())]))
         if not rows:
             raise InvalidArgument("node.not_named", "no nodes were specified", hint="specify nodes, or pass --zone")
         survival.assessor.require_version("maintenance")

@@ -41,7 +41,7 @@ def add_pending_changes(
     These are the settings that the node has not applied, and what autopilot waits for before it removes the node.
     """
     behind = {entry.node: entry for entry in settings if entry.behind}
-    dead = dead_nodes(topology, live, now_ms) if AUTOPILOT.of(topology) else []
+    dead = dead_nodes(topology, live, now_ms) if AUTOPILOT.effective_value(topology) else []
     waits = {
         entry.row.name: entry.waits_for or "removal is due and starts once the safety check passes" for entry in dead
     }

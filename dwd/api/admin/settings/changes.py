@@ -98,7 +98,7 @@ def check_edits(context: AdminContext, edits: Mapping[str, str], snapshot: Snaps
     """
     proposal = Proposal(CATALOGUE, snapshot.texts(), edits)
     proposal.require_consistent()
-    for feature_check in SETTINGS_CHECKS.all():
+    for feature_check in SETTINGS_CHECKS.load_all():
         feature_check(context, proposal)
     for key, text in proposal.edits.items():
         name, scope = split_key(key)
@@ -164,11 +164,13 @@ def plan_rollback(context: AdminContext, to: int | None, name: str, skip: Collec
                 "settings.no_history", f"the history contains no change to {name or 'any setting'}", hint=_SEE
             )
         to = changes[0].version - 1
-    if not snapshot.oldest <= to <= snapshot.version:
-        message = f"version {to} is not in the history, which has versions {snapshot.oldest} to {snapshot.version}"
+    if not snapshot.oldest_version <= to <= snapshot.version:
+        message = (
+            f"version {to} is not in the history, which has versions {snapshot.oldest_version} to {snapshot.version}"
+        )
         raise NotFound("settings.no_such_version", message, hint=_SEE)
     undone = [row for row in changes if row.version > to]
-    switches = sorted({row.key for row in undone if any(stays(row.key) for stays in NOT_ROLLED_BACK.all())})
+    switches = sorted({row.key for row in undone if any(stays(row.key) for stays in NOT_ROLLED_BACK.load_all())})
     undone = [row for row in undone if row.key not in switches]
     edits = {row.key: row.before for row in undone if _owner_still_exists(context, row)}
     gone = sorted({row.key for row in undone} - edits.keys())

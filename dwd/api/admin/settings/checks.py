@@ -33,7 +33,7 @@ def _require_usable_profile(setting: AnySetting, context: AdminContext, values: 
     if place in {None, AUTO}:
         return
     if not is_remote_tier(place):
-        validate(Policy(profile=place, goal=values[GOAL]), profiles.domains(context), values[TIER])
+        validate(Policy(profile=place, goal=values[GOAL]), profiles.get_failure_domains(context), values[TIER])
     elif not values.stored.setting(place):
         raise InvalidArgument(
             "settings.no_such_depot",
@@ -51,7 +51,7 @@ def _require_achievable_goal(context: AdminContext, values: Values) -> None:
     if bucket:
         policies = {policy_of(row, values.stored): bucket for row in (meta.view.bucket(bucket),) if row}
     else:
-        rows = (row for row in meta.view.buckets() if GOAL.of(values.stored, bucket=row.name) is goal)
+        rows = (row for row in meta.view.buckets() if GOAL.effective_value(values.stored, bucket=row.name) is goal)
         policies = {Policy(profile=values[DEFAULT_PROFILE], goal=goal): ""}
         policies |= {policy_of(row, values.stored): row.name for row in rows}
     shards = meta.holders(bucket) if bucket else meta.shards()

@@ -25,7 +25,9 @@ async def check_minio_switch(context: AdminContext, proposal: Proposal) -> tuple
         buckets = [info.name for info in await context.objects.buckets(OPERATOR, deadline=context.deadline())]
 
     async def check(bucket: str) -> None:
-        was_on, is_on = (MINIO_COMPATIBLE.of(texts, bucket=bucket) for texts in (proposal.before, proposal.after))
+        was_on, is_on = (
+            MINIO_COMPATIBLE.effective_value(texts, bucket=bucket) for texts in (proposal.before, proposal.after)
+        )
         if is_on and not was_on and await _has_leading_slashes(context, bucket):
             raise InvalidArgument(
                 "settings.contradiction",

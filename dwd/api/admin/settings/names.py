@@ -27,7 +27,7 @@ These settings are in the row because objects and shards depend on them.
 """
 
 
-def setting_named(context: AdminContext, name: str) -> AnySetting:
+def look_up_setting(context: AdminContext, name: str) -> AnySetting:
     """Looks up a setting. Raises NotFound settings.unknown, and suggests the closest name."""
     if name in CATALOGUE:
         return CATALOGUE[name]
@@ -41,7 +41,7 @@ def setting_named(context: AdminContext, name: str) -> AnySetting:
     raise NotFound("settings.unknown", f"unknown cluster setting {name!r}", hint=hint)
 
 
-def scope_named(context: AdminContext, *, node: str = "", bucket: str = "", region: str = "") -> Scope:
+def resolve_setting_scope(context: AdminContext, *, node: str = "", bucket: str = "", region: str = "") -> Scope:
     """Resolves a node, bucket or region to a scope. Raises NotFound, or InvalidArgument if several are given."""
     view = context.meta.view
     if sum(map(bool, (node, bucket, region))) > 1:

@@ -24,7 +24,7 @@ class Snapshot:
     changes: tuple[SettingChangeRow, ...]
 
     @property
-    def oldest(self) -> int:
+    def oldest_version(self) -> int:
         """The oldest version that can be reconstructed from the history."""
         return self.changes[-1].version - 1 if self.changes else self.version
 

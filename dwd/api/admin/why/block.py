@@ -47,7 +47,7 @@ def explain(snapshot: ClusterSnapshot, block: BlockSnapshot) -> Explanation:
         id=block.id,
         what="block",
         standing=f"of {block.place} in shard {block.shard}, {block.profile}; {status_of(snapshot, block)}",
-        reasons=tuple(reasons(snapshot, block)),
+        reasons=tuple(list_wait_reasons(snapshot, block)),
         subjects=(subjects.group(block.shard), *list_unavailable_nodes(snapshot, block)),
     )
 
@@ -69,7 +69,7 @@ def list_unavailable_nodes(snapshot: ClusterSnapshot, block: BlockSnapshot) -> t
     return tuple(dict.fromkeys(subjects.node(device.node_name) for device in unavailable))
 
 
-def reasons(snapshot: ClusterSnapshot, block: BlockSnapshot) -> Iterator[Reason]:
+def list_wait_reasons(snapshot: ClusterSnapshot, block: BlockSnapshot) -> Iterator[Reason]:
     """Yields what the block waits for."""
     about = "the block"
     for device in snapshot.devices:

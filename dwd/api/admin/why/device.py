@@ -15,11 +15,11 @@ def explain(snapshot: ClusterSnapshot, device: DeviceSnapshot, jobs: tuple[Reaso
     status = f"{device.state.replace('_', ' ')}, on {device.node_name}"
     about = [subjects.device(int(device.id, 16))]
     about += [subjects.node(device.node_name)] if device.state == "unreachable" else []
-    waiting = (*reasons(snapshot, device), *jobs)
+    waiting = (*list_wait_reasons(snapshot, device), *jobs)
     return Explanation(id=device.id, what="device", standing=status, reasons=waiting, subjects=tuple(about))
 
 
-def reasons(snapshot: ClusterSnapshot, device: DeviceSnapshot) -> Iterator[Reason]:
+def list_wait_reasons(snapshot: ClusterSnapshot, device: DeviceSnapshot) -> Iterator[Reason]:
     """Yields what the device is waiting for."""
     about, led = f"device {device.id}", snapshot.is_led(CONTROL_GROUP)
     retire = f"dwctl device retire {device.id} --force" if led else RECOVER

@@ -200,7 +200,7 @@ def _explain_bucket(
         reasons.append(Reason(about=f"bucket {name}, which is being deleted,", waits_for=waits_for))
     for number in shards:
         if not snapshot.is_led(number):
-            reasons += group.reasons_of(snapshot, number)
+            reasons += group.list_group_wait_reasons(snapshot, number)
     served = [number for number in shards if snapshot.is_led(number)]
     status = "served" if len(served) == len(shards) else "not served" if not served else "partially served"
     if snapshot.degraded:
@@ -217,13 +217,13 @@ def _explain_cluster(snapshot: ClusterSnapshot) -> Explanation:
     for found_node in snapshot.nodes:
         reasons += node.explain(snapshot, found_node).reasons
     worst_first = sorted(snapshot.groups, key=lambda entry: snapshot.is_up(entry.leader))
-    waiting = [blockers for entry in worst_first if (blockers := tuple(group.reasons(snapshot, entry)))]
+    waiting = [blockers for entry in worst_first if (blockers := tuple(group.list_wait_reasons(snapshot, entry)))]
     reasons += (reason for blockers in waiting[:GROUPS_MAX] for reason in blockers)
     if more := len(waiting[GROUPS_MAX:]):
         reasons.append(Reason(about=_describe_remainder(more, "group"), waits_for="a member", next="dwctl raft status"))
     for found_device in snapshot.devices:
         if found_device.state != "unreachable":  # its node is named above
-            reasons += device.reasons(snapshot, found_device)
+            reasons += device.list_wait_reasons(snapshot, found_device)
     if snapshot.degraded:
         what = f"{counted(snapshot.degraded, 'block')} to be repaired"
         reasons.append(Reason(about="full redundancy", waits_for=what, next="dwctl heal status"))

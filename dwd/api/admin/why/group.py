@@ -19,17 +19,17 @@ def explain(snapshot: ClusterSnapshot, group: GroupSnapshot, jobs: tuple[Reason,
         id=str(group.group),
         what="shard" if group_kind(group.group) == "shard" else "group",
         standing=led,
-        reasons=(*reasons(snapshot, group), *jobs),
+        reasons=(*list_wait_reasons(snapshot, group), *jobs),
         subjects=(subjects.group(group.group),),
     )
 
 
-def reasons_of(snapshot: ClusterSnapshot, number: int) -> tuple[Reason, ...]:
+def list_group_wait_reasons(snapshot: ClusterSnapshot, number: int) -> tuple[Reason, ...]:
     """Returns what a group is waiting for, even if no responding node has a replica of it."""
-    return tuple(reasons(snapshot, snapshot.group(number) or GroupSnapshot(group=number, leader="")))
+    return tuple(list_wait_reasons(snapshot, snapshot.group(number) or GroupSnapshot(group=number, leader="")))
 
 
-def reasons(snapshot: ClusterSnapshot, group: GroupSnapshot) -> Iterator[Reason]:
+def list_wait_reasons(snapshot: ClusterSnapshot, group: GroupSnapshot) -> Iterator[Reason]:
     """Yields what the group and its replicas are waiting for."""
     silent = [name for name, _ in group.members if not snapshot.is_up(name)]
     if not group.leader:

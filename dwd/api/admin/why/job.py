@@ -31,7 +31,7 @@ def list_affecting_jobs(
     A job matches if one of its argument values is in `names`. If given, `arguments` names the job arguments to compare.
     """
     return tuple(
-        reason_of(row)
+        describe_job_wait(row)
         for row in context.jobs.live()
         if any(
             argument.value in names and (arguments is None or argument.name in arguments) for argument in row.arguments
@@ -39,7 +39,7 @@ def list_affecting_jobs(
     )
 
 
-def reason_of(row: JobRow) -> Reason:
+def describe_job_wait(row: JobRow) -> Reason:
     """Describes what an unfinished job is waiting for. The result appears when an affected resource is explained."""
     name = job_name(row.job)
     running = row.blocker or f"step {step_title(row.step_name)}"

@@ -15,7 +15,7 @@ from dwd.base.errors import DwError, NotFound
 from dwd.base.ids import BlockId, GroupId, hex_id
 from dwd.base.units import counted, format_bytes
 from dwd.blocks.placement.core.profiles import parse_scheme
-from dwd.blocks.reader import locations
+from dwd.blocks.reader import locate_fragments
 from dwd.meta.core.shard.queries import FindBlocks, GetObject
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.objects.context import require_object
@@ -34,7 +34,7 @@ async def explain_object(context: AdminContext, snapshot: ClusterSnapshot, bucke
     about = (subjects.bucket(bucket), subjects.group(shard))
     if not snapshot.is_led(shard):
         status = f"not served, because shard {shard} has no reachable leader"
-        waiting = group.reasons_of(snapshot, shard)
+        waiting = group.list_group_wait_reasons(snapshot, shard)
         return Explanation(id=name, what="object", standing=status, reasons=waiting, subjects=about)
     query = GetObject(bucket=bucket, key=key, limit=BLOCKS_MAX)
     answer = await context.meta.read(query, deadline=context.deadline(SHARD_SECONDS))
@@ -44,7 +44,7 @@ async def explain_object(context: AdminContext, snapshot: ClusterSnapshot, bucke
     states = Counter(block.status_of(snapshot, entry) for entry in blocks)
     text = "; ".join(f"{counted(count, 'block')} {state}" for state, count in states.items())
     text = (text + ("; later blocks were not checked" if answer.more else "")) or "stored inline in the shard"
-    reason_counts = Counter(reason for entry in blocks for reason in block.reasons(snapshot, entry))
+    reason_counts = Counter(reason for entry in blocks for reason in block.list_wait_reasons(snapshot, entry))
     return Explanation(
         id=name,
         what="object",
@@ -86,7 +86,9 @@ async def explain_block(context: AdminContext, snapshot: ClusterSnapshot, wanted
             f"block {wanted} not found in any shard",
             hint="check the id; the block was deleted or never stored",
         )
-    waiting = tuple(reason for shard in sorted(silent)[:REASONS_MAX] for reason in group.reasons_of(snapshot, shard))
+    waiting = tuple(
+        reason for shard in sorted(silent)[:REASONS_MAX] for reason in group.list_group_wait_reasons(snapshot, shard)
+    )
     status = f"not found, but {counted(len(silent), 'shard')} did not respond"
     return Explanation(id=wanted, what="block", standing=status, reasons=waiting)
 
@@ -99,5 +101,5 @@ def _assess_block(context: AdminContext, shard: GroupId, owned: OwnedBlock) -> b
     assessment = None if is_remote_tier_profile(row.profile) else context.healing.walker.assess(row)
     if assessment is None:
         return summary
-    devices = tuple(map(hex_id, locations(context.topology, row).values()))
+    devices = tuple(map(hex_id, locate_fragments(context.topology, row).values()))
     return replace(summary, devices=devices, verdict=assessment, fragments_needed=parse_scheme(row.profile).data)

@@ -102,7 +102,7 @@ def _check_devices(snapshot: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Re
     devices = [entry for entry in snapshot.devices if entry.node == node.id]
     if node.state == "up":
         for entry in devices:
-            yield from device.reasons(snapshot, entry)
+            yield from device.list_wait_reasons(snapshot, entry)
     if all(entry.state in GONE for entry in devices):
         why = (
             f"all its devices are {', '.join(sorted({entry.state for entry in devices}))}" if devices else "it has none"

@@ -16,7 +16,7 @@ from dwd.cluster.sharding.busy import jobs_by_shard
 from dwd.cluster.sharding.core.decisions import Action, DecisionRow
 from dwd.cluster.sharding.core.facts import ShardFacts
 from dwd.cluster.sharding.core.keys import Median, Spread, find_load_median, key_text
-from dwd.cluster.sharding.core.rules import Rules, rules_of
+from dwd.cluster.sharding.core.rules import Rules, read_sharding_rules
 from dwd.cluster.sharding.core.split_policy import describe_load_spread
 
 NAMED_MAX = 8
@@ -26,9 +26,11 @@ NAMED_MAX = 8
 async def explain(context: AdminContext, snapshot: ClusterSnapshot, found: GroupSnapshot) -> Explanation:
     """Explains a shard. Raises NotFound if it has just been removed from the shard map."""
     number, survey = GroupId(found.group), context.shards.survey
-    shard, rules = await survey.shard(number), rules_of(context.meta.view.topology())
-    waiting = job_reasons(context, {number}) or job.list_affecting_jobs(context, {str(number)}, arguments={"group"})
-    if not waiting and rules.pressure(shard).share >= 1:
+    shard, rules = await survey.shard(number), read_sharding_rules(context.meta.view.topology())
+    waiting = describe_resharding_waits(context, {number}) or job.list_affecting_jobs(
+        context, {str(number)}, arguments={"group"}
+    )
+    if not waiting and rules.highest_pressure(shard).share >= 1:
         median = find_load_median(
             await survey.read_key_load(shard), shard.start, shard.end, trickle=rules.idle_threshold
         )
@@ -40,7 +42,8 @@ async def explain(context: AdminContext, snapshot: ClusterSnapshot, found: Group
     result = group.explain(snapshot, found, waiting)
     keys = f"keys from {key_text(shard.start) or 'the first'} to {key_text(shard.end) or 'the last'}"
     return replace(
-        result, standing="; ".join((result.standing, keys, *([str(rules.pressure(shard))] if shard.leader else [])))
+        result,
+        standing="; ".join((result.standing, keys, *([str(rules.highest_pressure(shard))] if shard.leader else []))),
     )
 
 
@@ -63,14 +66,14 @@ def explain_unsplit_shard(shard: ShardFacts, rules: Rules, median: Median, last:
     return Reason(about=about, waits_for=what)
 
 
-def job_reasons(context: AdminContext, shards: Collection[int]) -> tuple[Reason, ...]:
+def describe_resharding_waits(context: AdminContext, shards: Collection[int]) -> tuple[Reason, ...]:
     """Describes what each split, merge or move is waiting for, if it changes or creates one of these shards."""
     view = context.meta.view
     jobs = {row.job for number, row in jobs_by_shard(view).items() if number in shards}
     for resharding in view.topology().shard_map.reshardings:
         if any(child.group in shards for child in resharding.children):
             jobs.add(resharding.job)
-    return tuple(job.reason_of(row) for row in view.live_jobs() if row.job in jobs)
+    return tuple(job.describe_job_wait(row) for row in view.live_jobs() if row.job in jobs)
 
 
 async def list_shard_reasons(context: AdminContext, shards: Collection[int]) -> tuple[Reason, ...]:
@@ -85,11 +88,14 @@ async def list_shard_reasons(context: AdminContext, shards: Collection[int]) -> 
         for shard in await context.shards.survey.fetch_shards()
         if shard.group in shards and shard.group not in busy
     ]
-    return (*job_reasons(context, shards), *explain_hottest_shards(without_job, rules_of(view.topology())))
+    return (
+        *describe_resharding_waits(context, shards),
+        *explain_hottest_shards(without_job, read_sharding_rules(view.topology())),
+    )
 
 
 def explain_hottest_shards(shards: Collection[ShardFacts], rules: Rules) -> Iterator[Reason]:
-    for shard in sorted(shards, key=lambda facts: -rules.pressure(facts).share)[:NAMED_MAX]:
-        if (pressure := rules.pressure(shard)).share >= 1:
+    for shard in sorted(shards, key=lambda facts: -rules.highest_pressure(facts).share)[:NAMED_MAX]:
+        if (pressure := rules.highest_pressure(shard)).share >= 1:
             what = f"a split, or less load: it has {pressure}"
             yield Reason(about=f"shard {shard.group}", waits_for=what, next=f"dwctl why shard/{shard.group}")

@@ -6,14 +6,14 @@ from dwd.api.console.formats import url
 from dwd.api.console.forms.fields import hash_document, make_form_error, require_unchanged
 from dwd.api.console.page import Arguments, Done, Page, Values, View
 from dwd.api.console.pages.bucket_rules import FORMS, remove_entry, summarize_document
-from dwd.api.console.pages.buckets import find_bucket
+from dwd.api.console.pages.buckets import load_bucket_heading
 from dwd.base.quantities import parse_bytes
 from dwd.objects.s3protocol.xml_write import document, element
 
 
 async def _load_settings(view: View) -> Values:
     name = view.arguments["bucket"]
-    heading = await find_bucket(view)
+    heading = await load_bucket_heading(view)
     configuration = await view.call("BucketConfiguration/GetBucketConfiguration", bucket=name)
     return {
         "bucket": heading["bucket"],

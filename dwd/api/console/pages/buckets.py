@@ -60,7 +60,7 @@ def _make_cursor_before(name: str) -> str:
     return f"{name[:-1]}{chr(ord(name[-1]) - 1)}~" if name[-1:] > " " and name.isascii() else name
 
 
-async def find_bucket(view: View) -> Values:
+async def load_bucket_heading(view: View) -> Values:
     """Loads the heading of a bucket's page. Raises NotFound if the bucket does not exist.
 
     Other problems with the bucket are reported by the part of the page that lists its objects.
@@ -158,7 +158,7 @@ PAGES = (
         title="{bucket}",
         template="bucket.html",
         query=("prefix", "show", "after", "after_version"),
-        load=find_bucket,
+        load=load_bucket_heading,
         parts=(Part(name="keys", load=_load_keys, seconds=None, personal=True),),
         actions={"delete": delete_selected, "create-folder": _create_folder},
         transfers=(

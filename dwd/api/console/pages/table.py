@@ -28,6 +28,6 @@ from dwd.api.points import CONSOLE_PAGES
 
 def all_pages() -> tuple[Page, ...]:
     first = (overview, topology, buckets, objects, placement, conflicts, healing, consensus, shards, regions, jobs)
-    groups = (*(module.PAGES for module in first), *CONSOLE_PAGES.all(), events.PAGES, settings.PAGES)
+    groups = (*(module.PAGES for module in first), *CONSOLE_PAGES.load_all(), events.PAGES, settings.PAGES)
     groups += (bucket_settings.PAGES, bucket_rules.PAGES, users.PAGES, policies.PAGES, roles.PAGES)
     return tuple(page for group in groups for page in group)

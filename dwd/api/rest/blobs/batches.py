@@ -13,7 +13,7 @@ from pydantic import Field
 from dwd.api.rest.blobs.metadata import BUCKET, IDEMPOTENCY_KEY, LIST_PATH, Blob, blob_of
 from dwd.api.rest.core.models import Document, Problem, RequestBody, json_content, schemas_of
 from dwd.api.rest.core.operations import BLOBS, JSON_LINES, TEXT, Answer, Content, Operation
-from dwd.api.rest.core.problems import encode, problem_of
+from dwd.api.rest.core.problems import build_problem_document, encode
 from dwd.api.rest.core.routing import Template
 from dwd.api.rest.exchange import Exchange, json_reply
 from dwd.api.s3.exchange import Reply
@@ -90,7 +90,7 @@ async def map_in_windows(
 
 
 def build_failure(exchange: Exchange, key: str, error: DwError) -> Failure:
-    problem = problem_of(error, exchange.request_id, for_operator=exchange.bearer.is_operator)
+    problem = build_problem_document(error, exchange.request_id, for_operator=exchange.bearer.is_operator)
     return Failure(key=key, problem=Problem(**problem))
 
 

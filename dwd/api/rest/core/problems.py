@@ -152,7 +152,9 @@ def problem_headers(problem: Mapping[str, Any]) -> dict[str, str]:
     return headers
 
 
-def problem_of(error: DwError, request_id: str, *, for_operator: bool, repeatable: bool = True) -> dict[str, Any]:
+def build_problem_document(
+    error: DwError, request_id: str, *, for_operator: bool, repeatable: bool = True
+) -> dict[str, Any]:
     """Converts an error to a problem document with the fields of `models.Problem`.
 
     `repeatable` means that the request does no harm if it takes effect twice. Only then is an unknown outcome reported

@@ -25,7 +25,7 @@ from dwd.api.admin.tokens import operator_role
 from dwd.api.plugins.access import PREFIX, role_name
 from dwd.api.plugins.registry import METHODS, SERVICES, service_descriptor
 from dwd.api.rest.core.operations import JSON, JSON_LINES, TEXT, Answer, Content, Location, Operation, Parameter, Schema
-from dwd.api.rest.core.problems import encode, problem_of
+from dwd.api.rest.core.problems import build_problem_document, encode
 from dwd.api.rest.core.routing import Template
 from dwd.api.rest.exchange import Endpoint, Exchange, Handler
 from dwd.api.rest.rpc.examples import EXAMPLES
@@ -256,7 +256,7 @@ async def _stream_lines(exchange: Exchange, answers: AsyncGenerator[Message, Non
             except DwError as error:
                 if not begun:
                     raise
-                problem = problem_of(error, exchange.request_id, for_operator=True)
+                problem = build_problem_document(error, exchange.request_id, for_operator=True)
                 yield encode({"error": problem}) + b"\n"
 
 

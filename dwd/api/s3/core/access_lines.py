@@ -18,7 +18,7 @@ from dwd.base.errors import Corrupt, InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.work import Work
 from dwd.objects.s3protocol.signing import ALGORITHM
-from dwd.objects.s3protocol.xml_read import children, malformed_xml, parse_document, text_of
+from dwd.objects.s3protocol.xml_read import children, find_child_text, malformed_xml_error, parse_document
 from dwd.objects.s3protocol.xml_write import document, element
 
 KIND = "logging"
@@ -161,7 +161,7 @@ def _percent_encode(text: str, safe: str) -> str:
     return quote(text, safe=safe, errors="surrogateescape")
 
 
-def read_target(data: bytes) -> Work[LogTarget | None]:
+def parse_logging_status(data: bytes) -> Work[LogTarget | None]:
     """Parses a BucketLoggingStatus. None disables logging.
 
     Raises InvalidArgument s3.malformed_xml, s3.not_implemented.
@@ -170,14 +170,14 @@ def read_target(data: bytes) -> Work[LogTarget | None]:
     enabled = children(tree, "LoggingEnabled")
     if not enabled:
         return None
-    bucket, prefix = text_of(enabled[0], "TargetBucket"), text_of(enabled[0], "TargetPrefix")
+    bucket, prefix = find_child_text(enabled[0], "TargetBucket"), find_child_text(enabled[0], "TargetPrefix")
     if not bucket or prefix is None:
-        raise malformed_xml("LoggingEnabled requires TargetBucket and TargetPrefix")
+        raise malformed_xml_error("LoggingEnabled requires TargetBucket and TargetPrefix")
     if children(enabled[0], "TargetGrants"):
         raise InvalidArgument("s3.not_implemented", "TargetGrants is not supported", parameter="TargetGrants")
     formats = children(enabled[0], "TargetObjectKeyFormat")
     partitions = children(formats[0], "PartitionedPrefix") if formats else []
-    if partitions and text_of(partitions[0], "PartitionDateSource") not in {None, "DeliveryTime"}:
+    if partitions and find_child_text(partitions[0], "PartitionDateSource") not in {None, "DeliveryTime"}:
         raise InvalidArgument(
             "s3.not_implemented", "logs can be partitioned only by DeliveryTime", parameter="PartitionDateSource"
         )

@@ -13,7 +13,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.units import KIB
 from dwd.base.work import Work
 from dwd.objects.access.acl import GRANTS_MAX, Acl, AclSpec, Canned, Grant, Group, Permission
-from dwd.objects.s3protocol.xml_read import Element, children, parse_document, text_of, texts_of
+from dwd.objects.s3protocol.xml_read import Element, child_texts_by_name, children, find_child_text, parse_document
 from dwd.objects.s3protocol.xml_write import document, element
 
 DOCUMENT_BYTES_MAX = 64 * KIB
@@ -72,7 +72,9 @@ def read_acl_document(data: bytes) -> Work[AclSpec]:
         if len(grants) == GRANTS_MAX:
             raise _malformed_error()
         grants.append(_read_grant(grant, emails))
-    return AclSpec(grants=tuple(grants), addressed=frozenset(emails), owner=(text_of(owners[0], "ID") or "").strip())
+    return AclSpec(
+        grants=tuple(grants), addressed=frozenset(emails), owner=(find_child_text(owners[0], "ID") or "").strip()
+    )
 
 
 def acl_document(owner: str, acl: Acl) -> bytes:
@@ -93,10 +95,12 @@ def _render_grantee(grantee: str | Group) -> str:
 def _read_grant(grant: Element, emails: set[str]) -> Grant:
     grantees = children(grant, "Grantee")
     try:
-        permission = Permission((text_of(grant, "Permission") or "").strip())
+        permission = Permission((find_child_text(grant, "Permission") or "").strip())
     except ValueError:
         raise _malformed_error() from None
-    fields = {name: text.strip() for name, text in texts_of(grantees[0]).items()} if len(grantees) == 1 else {}
+    fields = (
+        {name: text.strip() for name, text in child_texts_by_name(grantees[0]).items()} if len(grantees) == 1 else {}
+    )
     if fields.get("ID"):
         return Grant(fields["ID"], permission)
     if fields.get("EmailAddress"):

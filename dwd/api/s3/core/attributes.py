@@ -9,7 +9,7 @@ from collections.abc import Mapping
 
 from dwd.api.s3.core.documents import checksum_elements
 from dwd.api.s3.core.parameters import parse_int_parameter, parse_page_limit
-from dwd.api.s3.core.storage_classes import class_element
+from dwd.api.s3.core.storage_classes import render_storage_class
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.work import Work
@@ -64,7 +64,7 @@ def attributes_document(query: AttributesQuery, found: Attributes) -> Work[bytes
         described = "".join(element(name, value) for name, value in facts.items())
         content.append(f"<ObjectParts>{described}{''.join(parts)}</ObjectParts>")
     if "StorageClass" in query.wanted:
-        content.append(class_element(info.headers.storage_class))
+        content.append(render_storage_class(info.headers.storage_class))
     if "ObjectSize" in query.wanted:
         content.append(element("ObjectSize", info.size))
     return document("GetObjectAttributesResponse", *content)

@@ -10,7 +10,13 @@ from collections.abc import Iterable
 from dwd.api.s3.core.conditions import parse_condition
 from dwd.base.frozen import frozen
 from dwd.base.work import Work
-from dwd.objects.s3protocol.xml_read import children, malformed_xml, parse_document, text_of, texts_of
+from dwd.objects.s3protocol.xml_read import (
+    child_texts_by_name,
+    children,
+    find_child_text,
+    malformed_xml_error,
+    parse_document,
+)
 from dwd.objects.s3protocol.xml_write import collect_rows, document, element
 from dwd.objects.values import Sighting
 
@@ -49,25 +55,25 @@ class Outcome:
     message: str = ""
 
 
-def read_batch(data: bytes) -> Work[Batch]:
+def parse_delete_batch(data: bytes) -> Work[Batch]:
     """Parses the body of a DeleteObjects request. Raises InvalidArgument s3.malformed_xml, s3.invalid_argument."""
     tree = yield from parse_document(data, "Delete")
     objects = children(tree, "Object")
     if not 0 < len(objects) <= KEYS_MAX:
-        raise malformed_xml(f"the request must contain 1 to {KEYS_MAX} Object elements")
+        raise malformed_xml_error(f"the request must contain 1 to {KEYS_MAX} Object elements")
     items = []
     for entry in objects:
-        key = text_of(entry, "Key")
+        key = find_child_text(entry, "Key")
         if not key:
-            raise malformed_xml("an Object has no Key")
-        fields = texts_of(entry)
+            raise malformed_xml_error("an Object has no Key")
+        fields = child_texts_by_name(entry)
         etag, version = fields.get("ETag", "").strip().strip('"'), fields.get("VersionId", "")
         modified, size = fields.get("LastModifiedTime"), fields.get("Size")
         condition = None
         if modified is not None or size is not None or (version and etag):
             condition = parse_condition(etag or None, modified, size)
         items.append(DeleteItem(key=key, etag=etag, version=version, seen=condition))
-    return Batch(items=tuple(items), quiet=text_of(tree, "Quiet") == "true")
+    return Batch(items=tuple(items), quiet=find_child_text(tree, "Quiet") == "true")
 
 
 def render_delete_result(outcomes: Iterable[Outcome], *, quiet: bool) -> Work[bytes]:

@@ -12,7 +12,13 @@ from dwd.base.units import KIB
 from dwd.base.work import Work
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.public import BLOCK_NAMES, PublicAccessBlock
-from dwd.objects.s3protocol.xml_read import children, malformed_xml, parse_document, text_of, texts_of
+from dwd.objects.s3protocol.xml_read import (
+    child_texts_by_name,
+    children,
+    find_child_text,
+    malformed_xml_error,
+    parse_document,
+)
 from dwd.objects.s3protocol.xml_write import document, element
 
 DOCUMENT_BYTES_MAX = 16 * KIB
@@ -25,11 +31,11 @@ def read_ownership(data: bytes) -> Work[Ownership]:
     tree = yield from parse_document(data, "OwnershipControls")
     rules = children(tree, "Rule")
     if len(rules) != 1:
-        raise malformed_xml("exactly one Rule is required")
+        raise malformed_xml_error("exactly one Rule is required")
     try:
-        return Ownership((text_of(rules[0], "ObjectOwnership") or "").strip())
+        return Ownership((find_child_text(rules[0], "ObjectOwnership") or "").strip())
     except ValueError:
-        raise malformed_xml(
+        raise malformed_xml_error(
             "ObjectOwnership must be BucketOwnerEnforced, BucketOwnerPreferred or ObjectWriter"
         ) from None
 
@@ -54,9 +60,9 @@ def ownership_document(ownership: Ownership) -> bytes:
 def read_public_access_block(data: bytes) -> Work[PublicAccessBlock]:
     """Parses the configuration. Omitted flags are off. Raises InvalidArgument s3.malformed_xml."""
     tree = yield from parse_document(data, "PublicAccessBlockConfiguration")
-    flags = {name: _BOOLEANS.get(text) for name, text in texts_of(tree).items()}
+    flags = {name: _BOOLEANS.get(text) for name, text in child_texts_by_name(tree).items()}
     if not flags.keys() <= BLOCK_NAMES.keys() or None in flags.values():
-        raise malformed_xml(f"only {', '.join(BLOCK_NAMES)} are allowed, each true or false")
+        raise malformed_xml_error(f"only {', '.join(BLOCK_NAMES)} are allowed, each true or false")
     return PublicAccessBlock(**{BLOCK_NAMES[name]: bool(value) for name, value in flags.items()})
 
 

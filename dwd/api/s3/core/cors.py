@@ -16,7 +16,7 @@ from dwd.base.errors import Corrupt, InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_number
 from dwd.base.work import Work
-from dwd.objects.s3protocol.xml_read import Element, children, malformed_xml, parse_document, text_of
+from dwd.objects.s3protocol.xml_read import Element, children, find_child_text, malformed_xml_error, parse_document
 from dwd.objects.s3protocol.xml_write import document, element
 
 RULES_MAX = 100
@@ -42,14 +42,14 @@ def read_rules(data: bytes) -> Work[tuple[CorsRule, ...]]:
     tree = yield from parse_document(data, "CORSConfiguration")
     rules = [_parse_rule(child) for child in children(tree, "CORSRule")]
     if not 0 < len(rules) <= RULES_MAX:
-        raise malformed_xml(f"1 to {RULES_MAX} CORSRule elements are required")
+        raise malformed_xml_error(f"1 to {RULES_MAX} CORSRule elements are required")
     return tuple(rules)
 
 
 def _parse_rule(tree: Element) -> CorsRule:
     origins, methods = _read_texts(tree, "AllowedOrigin"), _read_texts(tree, "AllowedMethod")
     if not origins or not methods:
-        raise malformed_xml("a CORSRule requires AllowedOrigin and AllowedMethod")
+        raise malformed_xml_error("a CORSRule requires AllowedOrigin and AllowedMethod")
     for method in methods:
         if method not in METHODS:
             raise InvalidArgument(
@@ -64,12 +64,12 @@ def _parse_rule(tree: Element) -> CorsRule:
     for text in exposed:
         if _HEADER_NAME.fullmatch(text) is None:
             raise InvalidArgument("s3.invalid_request", f'ExposeHeader "{text[:128]}" is not a valid header name.')
-    age = text_of(tree, "MaxAgeSeconds")
+    age = find_child_text(tree, "MaxAgeSeconds")
     seconds = None if age is None else parse_number(age)
     if age is not None and (seconds is None or seconds > MAX_AGE_SECONDS_MAX):
-        raise malformed_xml("MaxAgeSeconds must be a number of seconds")
+        raise malformed_xml_error("MaxAgeSeconds must be a number of seconds")
     return CorsRule(
-        rule_id=(text_of(tree, "ID") or "")[:255],
+        rule_id=(find_child_text(tree, "ID") or "")[:255],
         origins=origins,
         methods=methods,
         headers=headers,

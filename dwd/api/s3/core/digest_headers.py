@@ -47,7 +47,7 @@ def read_digests(headers: Mapping[str, str], *, own_checksum: bool = True) -> Bo
     trailer = HEADER_OF[kind] if kind is not None and digest is None else ""
     algorithm = headers.get("x-amz-sdk-checksum-algorithm")
     if algorithm is not None:
-        requested_kind = parse_kind(algorithm, "x-amz-sdk-checksum-algorithm")
+        requested_kind = parse_checksum_kind(algorithm, "x-amz-sdk-checksum-algorithm")
         if kind is None and headers.get("x-amz-content-sha256", "").startswith("STREAMING-"):
             raise InvalidArgument(
                 "s3.invalid_request",
@@ -60,7 +60,7 @@ def read_digests(headers: Mapping[str, str], *, own_checksum: bool = True) -> Bo
             )
         kind = requested_kind
     if kind is None and (algorithm := headers.get("x-amz-checksum-algorithm")):
-        kind = parse_kind(algorithm, "x-amz-checksum-algorithm")
+        kind = parse_checksum_kind(algorithm, "x-amz-checksum-algorithm")
     return BodyDigests(md5=md5, kind=kind, digest=digest, trailer=trailer)
 
 
@@ -85,7 +85,7 @@ def _parse_checksum(headers: Mapping[str, str]) -> tuple[ChecksumKind | None, by
     return declared_kind, digest
 
 
-def parse_kind(text: str, field: str) -> ChecksumKind:
+def parse_checksum_kind(text: str, field: str) -> ChecksumKind:
     try:
         return ChecksumKind(text.strip().upper())
     except ValueError:

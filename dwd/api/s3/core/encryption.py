@@ -19,7 +19,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.work import Work
 from dwd.objects.core.encryption_options import EncryptionOptions
 from dwd.objects.encryption import Encryption, EncryptionMode, KmsOptions
-from dwd.objects.s3protocol.xml_read import children, malformed_xml, parse_document, text_of
+from dwd.objects.s3protocol.xml_read import children, find_child_text, malformed_xml_error, parse_document
 from dwd.objects.s3protocol.xml_write import document, element
 
 KEY_BYTES = 32
@@ -156,20 +156,20 @@ def read_bucket_encryption(data: bytes) -> Work[tuple[Encryption | None, Encrypt
     tree = yield from parse_document(data, "ServerSideEncryptionConfiguration")
     rules = children(tree, "Rule")
     if len(rules) != 1:
-        raise malformed_xml("exactly one Rule is required")
+        raise malformed_xml_error("exactly one Rule is required")
     defaults = children(rules[0], "ApplyServerSideEncryptionByDefault")
     blocked = {child.text.strip() for types in children(rules[0], "BlockedEncryptionTypes") for child in types.children}
     if len(defaults) > 1 or not (defaults or blocked):
-        raise malformed_xml("exactly one Rule with one ApplyServerSideEncryptionByDefault is required")
+        raise malformed_xml_error("exactly one Rule with one ApplyServerSideEncryptionByDefault is required")
     if len(blocked) > 1 or blocked - {"NONE", "SSE-C"}:
-        raise malformed_xml("a blocked EncryptionType must be NONE or SSE-C")
+        raise malformed_xml_error("a blocked EncryptionType must be NONE or SSE-C")
     encryption, key_id = None, ""
     if defaults:
-        key_id = (text_of(defaults[0], "KMSMasterKeyID") or "").strip()
-        encryption = _parse_encryption((text_of(defaults[0], "SSEAlgorithm") or "").strip(), key_id)
+        key_id = (find_child_text(defaults[0], "KMSMasterKeyID") or "").strip()
+        encryption = _parse_encryption((find_child_text(defaults[0], "SSEAlgorithm") or "").strip(), key_id)
     return encryption, EncryptionOptions(
         key_id=key_id if "/" in key_id else "",
-        bucket_key=_parse_flag("BucketKeyEnabled", text_of(rules[0], "BucketKeyEnabled") or "false"),
+        bucket_key=_parse_flag("BucketKeyEnabled", find_child_text(rules[0], "BucketKeyEnabled") or "false"),
         blocks_customer_keys="SSE-C" in blocked if blocked else None,
     )
 

@@ -21,7 +21,7 @@ from dwd.objects.core.lifecycle_actions import Due
 from dwd.objects.core.lifecycle_rules import Filter, Move, Rule, Rules, SmallObjects, Tag, When
 from dwd.objects.s3protocol.dates import http_date, iso_date, parse_iso_date
 from dwd.objects.s3protocol.encoding import encode
-from dwd.objects.s3protocol.xml_read import Element, children, malformed_xml, parse_document, text_of
+from dwd.objects.s3protocol.xml_read import Element, children, find_child_text, malformed_xml_error, parse_document
 from dwd.objects.s3protocol.xml_write import document, element
 
 SMALL_OBJECTS = "x-amz-transition-default-minimum-object-size"
@@ -54,7 +54,7 @@ def read_lifecycle(data: bytes) -> Work[tuple[Rule, ...]]:
     rules: list[Rule] = []
     for child in tree.children:
         if child.name != "Rule":
-            raise malformed_xml("a LifecycleConfiguration can contain only Rule elements")
+            raise malformed_xml_error("a LifecycleConfiguration can contain only Rule elements")
         rules.append(_parse_rule(child, len(rules)))
         if not len(rules) % RULES_A_PIECE:
             yield
@@ -62,7 +62,7 @@ def read_lifecycle(data: bytes) -> Work[tuple[Rule, ...]]:
     return tuple(rules)
 
 
-def read_small_objects(text: str | None) -> SmallObjects:
+def parse_transition_minimum(text: str | None) -> SmallObjects:
     """Parses the SMALL_OBJECTS header. Raises InvalidArgument s3.invalid_request."""
     try:
         return SmallObjects(text or "")
@@ -91,17 +91,17 @@ def lifecycle_document(rules: Rules) -> Work[bytes]:
 def _parse_rule(node: Element, position: int) -> Rule:
     _reject_minio_options(node)
     names = {child.name for child in node.children}
-    status, prefix, filters = text_of(node, "Status"), text_of(node, "Prefix"), children(node, "Filter")
+    status, prefix, filters = find_child_text(node, "Status"), find_child_text(node, "Prefix"), children(node, "Filter")
     if not names <= _KNOWN or status not in _STATUS:
-        raise malformed_xml("a Rule has an unknown element, or its Status is not Enabled or Disabled")
+        raise malformed_xml_error("a Rule has an unknown element, or its Status is not Enabled or Disabled")
     if len(filters) + (prefix is not None) != 1:
-        raise malformed_xml("a Rule requires exactly one Filter or Prefix")
+        raise malformed_xml_error("a Rule requires exactly one Filter or Prefix")
     if not _ACTIONS & names:
         raise InvalidArgument("s3.invalid_request", "At least one action needs to be specified in a rule")
     expiration, noncurrent = _find_single(node, "Expiration"), _find_single(node, "NoncurrentVersionExpiration")
     abort = _find_single(node, "AbortIncompleteMultipartUpload")
     rule = Rule(
-        id=text_of(node, "ID") or "",
+        id=find_child_text(node, "ID") or "",
         enabled=_STATUS[status],
         filter=_parse_filter(filters[0]) if filters else Filter(prefix=prefix),
         old_form=prefix is not None,
@@ -122,7 +122,7 @@ def _parse_rule(node: Element, position: int) -> Rule:
 def _reject_minio_options(rule: Element) -> None:
     for option in (part for action in rule.children for part in (action, *action.children)):
         if option.name in _MINIO_OPTIONS:
-            raise malformed_xml(f"MinIO's {option.name} is not supported; expire versions with NoncurrentDays")
+            raise malformed_xml_error(f"MinIO's {option.name} is not supported; expire versions with NoncurrentDays")
 
 
 def _generate_id(rule: Rule, position: int) -> str:
@@ -139,16 +139,16 @@ def _parse_filter(node: Element) -> Filter:
         "ObjectSizeGreaterThan",
         "ObjectSizeLessThan",
     }:
-        raise malformed_xml("a Filter has an unknown element")
+        raise malformed_xml_error("a Filter has an unknown element")
     prefixes = {item.text for item in children(flattened, "Prefix")}
     # Two prefixes can match the same key only if one starts with the other.
     longest = max(prefixes, key=len, default=None)
     if longest is not None and not all(longest.startswith(item) for item in prefixes):
-        raise malformed_xml("a Filter can have only one Prefix")
+        raise malformed_xml_error("a Filter can have only one Prefix")
     return Filter(
         prefix=longest,
         tags=tuple(
-            Tag(key=text_of(item, "Key") or "", value=text_of(item, "Value") or "")
+            Tag(key=find_child_text(item, "Key") or "", value=find_child_text(item, "Value") or "")
             for item in children(flattened, "Tag")
         ),
         larger_than=_parse_size(flattened, "ObjectSizeGreaterThan"),
@@ -157,10 +157,10 @@ def _parse_filter(node: Element) -> Filter:
 
 
 def _parse_size(node: Element, name: str) -> int | None:
-    text = text_of(node, name)
+    text = find_child_text(node, name)
     size = None if text is None else parse_number(text.strip())
     if text is not None and size is None:
-        raise malformed_xml(f"{name} is not a number")
+        raise malformed_xml_error(f"{name} is not a number")
     return size
 
 
@@ -168,50 +168,52 @@ def _parse_expiration(node: Element) -> When | None:
     """Parses an Expiration's time, or returns None if it concerns only expired delete markers."""
     names = {child.name for child in node.children}
     if len(names) != 1 or len(node.children) != 1 or not names <= {"Days", "Date", "ExpiredObjectDeleteMarker"}:
-        raise malformed_xml("an Expiration requires one of Days, Date or ExpiredObjectDeleteMarker")
+        raise malformed_xml_error("an Expiration requires one of Days, Date or ExpiredObjectDeleteMarker")
     return None if "ExpiredObjectDeleteMarker" in names else _parse_time(node, lowest=1)
 
 
 def _parse_marker_flag(node: Element) -> bool | None:
-    text = text_of(node, "ExpiredObjectDeleteMarker")
+    text = find_child_text(node, "ExpiredObjectDeleteMarker")
     if text is None:
         return None
     if text not in _FLAG:
-        raise malformed_xml("ExpiredObjectDeleteMarker must be true or false")
+        raise malformed_xml_error("ExpiredObjectDeleteMarker must be true or false")
     return _FLAG[text]
 
 
 def _parse_transition(node: Element) -> Move:
-    return Move(when=_parse_time(node, lowest=0), storage_class=text_of(node, "StorageClass") or "")
+    return Move(when=_parse_time(node, lowest=0), storage_class=find_child_text(node, "StorageClass") or "")
 
 
 def _parse_noncurrent_transition(node: Element) -> Move:
     days = _parse_count(node, "NoncurrentDays", lowest=0)
     return Move(
-        when=When(days=days), storage_class=text_of(node, "StorageClass") or "", kept=_parse_newer_versions(node)
+        when=When(days=days),
+        storage_class=find_child_text(node, "StorageClass") or "",
+        kept=_parse_newer_versions(node),
     )
 
 
 def _parse_newer_versions(node: Element) -> int:
     return (
         0
-        if text_of(node, "NewerNoncurrentVersions") is None
+        if find_child_text(node, "NewerNoncurrentVersions") is None
         else _parse_count(node, "NewerNoncurrentVersions", lowest=1)
     )
 
 
 def _parse_time(node: Element, *, lowest: int) -> When:
-    date = text_of(node, "Date")
-    if (date is None) == (text_of(node, "Days") is None):
-        raise malformed_xml("either Days or Date is required")
+    date = find_child_text(node, "Date")
+    if (date is None) == (find_child_text(node, "Days") is None):
+        raise malformed_xml_error("either Days or Date is required")
     return When(days=_parse_count(node, "Days", lowest=lowest)) if date is None else When(unix_ms=_parse_date_ms(date))
 
 
 def _parse_count(node: Element, name: str, *, lowest: int) -> int:
-    text = (text_of(node, name) or "").strip()
+    text = (find_child_text(node, name) or "").strip()
     number = parse_number(text.removeprefix("-"))
     if number is None or number > DAYS_MAX:
-        raise malformed_xml(f"{name} is not a number or is too large")
+        raise malformed_xml_error(f"{name} is not a number or is too large")
     if number < lowest or text.startswith("-"):
         sign = "a positive" if lowest else "a nonnegative"
         raise argument_error(name, f"'{name}' for {node.name} action must be {sign} integer")
@@ -221,7 +223,7 @@ def _parse_count(node: Element, name: str, *, lowest: int) -> int:
 def _parse_date_ms(text: str) -> int:
     unix_ms = parse_iso_date(text)
     if unix_ms is None:
-        raise malformed_xml("Date must be in ISO 8601 format")
+        raise malformed_xml_error("Date must be in ISO 8601 format")
     if unix_ms % DAY_MS:
         raise argument_error("Date", "'Date' must be at midnight GMT")
     return unix_ms
@@ -230,7 +232,7 @@ def _parse_date_ms(text: str) -> int:
 def _find_single(node: Element, name: str) -> Element | None:
     matches = children(node, name)
     if len(matches) > 1:
-        raise malformed_xml(f"a Rule can have only one {name}")
+        raise malformed_xml_error(f"a Rule can have only one {name}")
     return matches[0] if matches else None
 
 

@@ -12,7 +12,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.work import Work
 from dwd.objects.core.lifecycle_actions import CHEAPER
 from dwd.objects.core.lifecycle_rules import Filter, Move, Rule, When
-from dwd.objects.s3protocol.xml_read import malformed_xml
+from dwd.objects.s3protocol.xml_read import malformed_xml_error
 
 RULES_MAX = 1_000
 ID_CHARACTERS_MAX = 255
@@ -59,7 +59,7 @@ def check_rules(rules: Sequence[Rule]) -> Work[None]:
     Raises InvalidArgument s3.malformed_xml, s3.invalid_argument, s3.invalid_request.
     """
     if not rules:
-        raise malformed_xml("a LifecycleConfiguration requires at least one Rule")
+        raise malformed_xml_error("a LifecycleConfiguration requires at least one Rule")
     if len(rules) > RULES_MAX:
         raise _request_error(f"The number of lifecycle rules must not exceed the allowed limit of {RULES_MAX} rules.")
     if len({rule.id for rule in rules}) != len(rules):
@@ -110,7 +110,7 @@ def _check_transitions(moves: Sequence[Move], expiration: When | None, action: s
     """Checks that transitions go to cheaper classes at increasing times, all before the expiration."""
     for move in moves:
         if move.storage_class not in CHEAPER:
-            raise malformed_xml(f"{action} does not specify a valid target storage class")
+            raise malformed_xml_error(f"{action} does not specify a valid target storage class")
     if len({move.storage_class for move in moves}) != len(moves):
         raise _request_error(f"'StorageClass' must be different for '{action}' actions in same 'Rule'")
     times = [*(move.when for move in sorted(moves, key=lambda move: CHEAPER.index(move.storage_class)))]

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from dwd.api.s3.core.documents import checksum_tag, decode_token, encode_token, etag_element, render_owner
 from dwd.api.s3.core.parameters import parse_max_buckets, parse_page_limit, wants_url_encoding
-from dwd.api.s3.core.storage_classes import class_element, render_restore_status
+from dwd.api.s3.core.storage_classes import render_restore_status, render_storage_class
 from dwd.base.frozen import frozen
 from dwd.base.work import Work
 from dwd.objects.s3protocol.dates import iso_date
@@ -183,7 +183,7 @@ def _render_object(info: ObjectInfo, text: Callable[[str], str], extra_xml: str,
     return (
         f"<Contents><Key>{text(info.key)}</Key><LastModified>{iso_date(info.modified_unix_ms)}</LastModified>"
         f"{etag_element(info.etag)}{algorithm}<Size>{info.size}</Size>{extra_xml}"
-        f"{class_element(info.headers.storage_class)}"
+        f"{render_storage_class(info.headers.storage_class)}"
         f"{render_restore_status(info.headers) if restores else ''}</Contents>"
     )
 

@@ -9,7 +9,7 @@ from dataclasses import replace
 from dwd.base.errors import InvalidArgument
 from dwd.base.notifications import OFFERED, Rule
 from dwd.base.work import Work
-from dwd.objects.s3protocol.xml_read import Element, children, malformed_xml, parse_document, text_of
+from dwd.objects.s3protocol.xml_read import Element, children, find_child_text, malformed_xml_error, parse_document
 from dwd.objects.s3protocol.xml_write import document, element
 
 RULES_MAX = 100
@@ -30,12 +30,12 @@ def read_rules(data: bytes) -> Work[tuple[Rule, ...]]:
     tree = yield from parse_document(data, "NotificationConfiguration")
     if children(tree, "EventBridgeConfiguration"):
         raise InvalidArgument("s3.not_implemented", "EventBridge is not supported", parameter="EventBridge")
-    taken_ids = {text_of(child, "Id") or "" for child in tree.children}
+    taken_ids = {find_child_text(child, "Id") or "" for child in tree.children}
     rules = [
         _parse_rule(child, number, taken_ids) for number, child in enumerate(tree.children[: RULES_MAX + 1], start=1)
     ]
     if len(rules) > RULES_MAX or len({rule.rule_id for rule in rules}) < len(rules):
-        raise malformed_xml(f"at most {RULES_MAX} configurations are allowed, each with a unique Id")
+        raise malformed_xml_error(f"at most {RULES_MAX} configurations are allowed, each with a unique Id")
     return _drop_repeats(rules)
 
 
@@ -49,8 +49,8 @@ def _drop_repeats(rules: Sequence[Rule]) -> tuple[Rule, ...]:
 
 def _parse_rule(tree: Element, number: int, taken_ids: set[str]) -> Rule:
     if tree.name not in _FORMS:
-        raise malformed_xml(f"{tree.name[:64]} is not a valid notification configuration")
-    target = text_of(tree, _FORMS[tree.name]) or ""
+        raise malformed_xml_error(f"{tree.name[:64]} is not a valid notification configuration")
+    target = find_child_text(tree, _FORMS[tree.name]) or ""
     if minio_target := _MINIO_TARGET.fullmatch(target):
         target = WEBHOOK + minio_target[1]
     if _TARGET.fullmatch(target) is None:
@@ -74,7 +74,9 @@ def _parse_rule(tree: Element, number: int, taken_ids: set[str]) -> Rule:
             "s3.invalid_argument", "A filter can have at most one prefix and one suffix", argument_name="FilterRule"
         )
     return Rule(
-        rule_id=(text_of(tree, "Id") or _reserve_id(_MINIO_ID if minio_target else "rule", number, taken_ids))[:255],
+        rule_id=(find_child_text(tree, "Id") or _reserve_id(_MINIO_ID if minio_target else "rule", number, taken_ids))[
+            :255
+        ],
         form=tree.name,
         webhook=target.removeprefix(WEBHOOK),
         events=events,
@@ -95,12 +97,12 @@ def _parse_key_filters(tree: Element) -> Iterator[tuple[str, str]]:
     for filter_element in children(tree, "Filter"):
         for key_element in children(filter_element, "S3Key"):
             for filter_rule in children(key_element, "FilterRule"):
-                name = (text_of(filter_rule, "Name") or "").lower()
+                name = (find_child_text(filter_rule, "Name") or "").lower()
                 if name not in {"prefix", "suffix"}:
                     raise InvalidArgument(
                         "s3.invalid_argument", "filter rule name must be either prefix or suffix", argument_name="Name"
                     )
-                yield name, text_of(filter_rule, "Value") or ""
+                yield name, find_child_text(filter_rule, "Value") or ""
 
 
 def rules_document(rules: Sequence[Rule]) -> bytes:

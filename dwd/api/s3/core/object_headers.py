@@ -13,7 +13,7 @@ from dwd.api.s3.core.encryption import OFFERED as ENCRYPTION
 from dwd.api.s3.core.object_lock import lock_headers
 from dwd.api.s3.core.storage_classes import storage_class_headers
 from dwd.base.errors import InvalidArgument
-from dwd.base.validation.fields import Refusal, TextField, declare
+from dwd.base.validation.fields import Refusal, TextField, register_field
 from dwd.base.validation.rules import ONE_LINE, UTF8, length_rule
 from dwd.objects.core.headers import DEFAULT
 from dwd.objects.s3protocol.dates import http_date
@@ -22,7 +22,7 @@ from dwd.objects.values import ObjectHeaders, ObjectInfo
 USER_METADATA_BYTES_MAX = 2_048
 SYSTEM_HEADER_BYTES_MAX = 4_096
 
-_VALUE = declare(
+_VALUE = register_field(
     TextField(
         name="object.header",
         about=(

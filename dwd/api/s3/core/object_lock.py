@@ -12,7 +12,7 @@ from dwd.base.versions import Lock, LockMode
 from dwd.base.work import Work
 from dwd.objects.core.object_lock import LockRule
 from dwd.objects.s3protocol.dates import iso_date, parse_iso_date
-from dwd.objects.s3protocol.xml_read import Element, children, malformed_xml, parse_document, text_of
+from dwd.objects.s3protocol.xml_read import Element, children, find_child_text, malformed_xml_error, parse_document
 from dwd.objects.s3protocol.xml_write import document, element
 
 YEARS_MAX = 100
@@ -26,19 +26,19 @@ _LOCK_HEADERS = tuple(_PREFIX + name for name in ("mode", "retain-until-date", "
 def read_rule(data: bytes) -> Work[LockRule]:
     """Parses an ObjectLockConfiguration. Raises InvalidArgument s3.malformed_xml, s3.invalid_retention_period."""
     tree = yield from parse_document(data, "ObjectLockConfiguration")
-    if text_of(tree, "ObjectLockEnabled") != "Enabled":
-        raise malformed_xml("ObjectLockEnabled must be Enabled")
+    if find_child_text(tree, "ObjectLockEnabled") != "Enabled":
+        raise malformed_xml_error("ObjectLockEnabled must be Enabled")
     rules = children(tree, "Rule")
     if not rules:
         return LockRule()
     defaults = children(rules[0], "DefaultRetention")
     if len(rules) != 1 or len(defaults) != 1:
-        raise malformed_xml("exactly one Rule with one DefaultRetention is required")
+        raise malformed_xml_error("exactly one Rule with one DefaultRetention is required")
     _refuse_event_hold(defaults[0])
-    mode = _MODES.get(text_of(defaults[0], "Mode") or "")
-    periods = [(unit, text) for unit in _COUNTS_MAX if (text := text_of(defaults[0], unit)) is not None]
+    mode = _MODES.get(find_child_text(defaults[0], "Mode") or "")
+    periods = [(unit, text) for unit in _COUNTS_MAX if (text := find_child_text(defaults[0], unit)) is not None]
     if mode is None or len(periods) != 1:
-        raise malformed_xml("DefaultRetention requires Mode and either Days or Years")
+        raise malformed_xml_error("DefaultRetention requires Mode and either Days or Years")
     unit, text = periods[0]
     return LockRule(mode=mode, count=_parse_period(unit, text), unit=unit.lower())
 
@@ -53,7 +53,7 @@ def _refuse_event_hold(retention: Element) -> None:
 def _parse_period(unit: str, text: str) -> int:
     digits = text.strip().removeprefix("-")
     if not digits.isascii() or not digits.isdigit() or len(digits) > 9:
-        raise malformed_xml(f"{unit} must be a number")
+        raise malformed_xml_error(f"{unit} must be a number")
     count = int(text)
     if not 1 <= count <= _COUNTS_MAX[unit]:
         raise InvalidArgument(
@@ -74,12 +74,12 @@ def read_retention(data: bytes) -> Work[Lock]:
     """Parses a Retention document. An empty one removes the retention. Raises InvalidArgument s3.malformed_xml."""
     tree = yield from parse_document(data, "Retention")
     _refuse_event_hold(tree)
-    mode, until = text_of(tree, "Mode"), text_of(tree, "RetainUntilDate")
+    mode, until = find_child_text(tree, "Mode"), find_child_text(tree, "RetainUntilDate")
     if not mode and not until:
         return Lock()
     until_unix_ms = parse_iso_date(until or "")
     if mode not in _MODES or until_unix_ms is None:
-        raise malformed_xml("Retention requires Mode and RetainUntilDate")
+        raise malformed_xml_error("Retention requires Mode and RetainUntilDate")
     return Lock(mode=_MODES[mode], until_unix_ms=until_unix_ms)
 
 
@@ -94,9 +94,9 @@ def retention_document(lock: Lock) -> bytes:
 def read_hold(data: bytes) -> Work[bool]:
     """Parses a LegalHold document. Raises InvalidArgument s3.malformed_xml."""
     tree = yield from parse_document(data, "LegalHold")
-    hold = _HOLDS.get(text_of(tree, "Status") or "")
+    hold = _HOLDS.get(find_child_text(tree, "Status") or "")
     if hold is None:
-        raise malformed_xml("Status must be ON or OFF")
+        raise malformed_xml_error("Status must be ON or OFF")
     return hold
 
 

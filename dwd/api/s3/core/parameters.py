@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from dwd.base.limits import LIST_PAGE_MAX, OBJECT_BYTES_MAX
-from dwd.base.validation.fields import NumberField, Refusal, TextField, declare
+from dwd.base.validation.fields import NumberField, Refusal, TextField, register_field
 from dwd.base.validation.rules import Rule
 
 PART_NUMBER_MAX = 10_000
@@ -20,7 +20,7 @@ def _build_refusal(name: str, message: str) -> Refusal:
 
 def _declare_number(name: str, about: str, at_least: int, at_most: int, message: str = "") -> NumberField:
     text = message or f"Argument {name} must be an integer between {at_least} and {at_most}"
-    return declare(
+    return register_field(
         NumberField(
             name=f"s3.{name}", about=about, at_least=at_least, at_most=at_most, refusal=_build_refusal(name, text)
         )
@@ -51,7 +51,7 @@ _OBJECT_SIZE = _declare_number(
     OBJECT_BYTES_MAX,
     "x-amz-mp-object-size must be the object size in bytes",
 )
-_ENCODING_TYPE = declare(
+_ENCODING_TYPE = register_field(
     TextField(
         name="s3.encoding-type",
         about="How keys are encoded in a listing response.",

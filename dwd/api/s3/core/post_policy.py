@@ -16,7 +16,7 @@ from dwd.api.s3.core.forms import FILENAME, Form
 from dwd.base.errors import InvalidArgument, PermissionDenied, Unauthenticated
 from dwd.base.frozen import frozen
 from dwd.objects.s3protocol.dates import parse_iso_date
-from dwd.objects.s3protocol.signing import ALGORITHM, signature, signing_key
+from dwd.objects.s3protocol.signing import ALGORITHM, compute_signature, signing_key
 
 EXEMPT = frozenset({"awsaccesskeyid", "file", "policy", "signature", "x-amz-signature"})
 """Form fields that the policy's conditions do not have to cover."""
@@ -63,7 +63,7 @@ def read_form_claim(fields: Mapping[str, str]) -> FormClaim | None:
 def verify_form(claim: FormClaim, policy: str, *, secret: str) -> None:
     """Verifies the policy's signature. Raises Unauthenticated s3.signature_does_not_match."""
     if claim.date:
-        expected = signature(signing_key(secret, claim.date, claim.region), policy)
+        expected = compute_signature(signing_key(secret, claim.date, claim.region), policy)
     else:
         expected = base64.b64encode(hmac.digest(secret.encode(), policy.encode(), "sha1")).decode()
     if not hmac.compare_digest(expected.encode(), claim.signature.encode(errors="replace")):

@@ -13,7 +13,7 @@ import re
 from dataclasses import replace
 
 from dwd.api.s3.core.head import RequestHead
-from dwd.api.s3.core.sigv2 import is_query_signed
+from dwd.api.s3.core.sigv2 import is_presigned_v2
 from dwd.base.errors import InvalidArgument, Unauthenticated
 from dwd.objects.s3protocol.checksums import KIND_OF_HEADER, encode_digest, new_hasher
 
@@ -58,7 +58,7 @@ def parse_query_headers(head: RequestHead) -> dict[str, str]:
             )
         name, value = spelling.lower(), text.strip(" \t")
         headers[name] = f"{headers[name]},{value}" if name in headers else value
-    if headers and not is_query_signed(head):
+    if headers and not is_presigned_v2(head):
         _remove_placeholder_checksum(headers)
     return headers
 

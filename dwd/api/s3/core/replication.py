@@ -10,7 +10,7 @@ import re
 from dwd.base.errors import InvalidArgument
 from dwd.base.replication import Rule
 from dwd.base.work import Work
-from dwd.objects.s3protocol.xml_read import Element, children, malformed_xml, parse_document, text_of
+from dwd.objects.s3protocol.xml_read import Element, children, find_child_text, malformed_xml_error, parse_document
 from dwd.objects.s3protocol.xml_write import document, element
 from dwd.objects.values import EVERY_REGION
 
@@ -22,12 +22,12 @@ _RULE_ELEMENTS = _ALWAYS_ON | {"ID", "Priority", "Status", "Prefix", "Filter", "
 _ENABLED = element("Status", "Enabled")
 
 
-def read_destinations(data: bytes, bucket: str) -> Work[tuple[Rule, ...]]:
+def parse_replication_rules(data: bytes, bucket: str) -> Work[tuple[Rule, ...]]:
     """Parses a ReplicationConfiguration. Raises InvalidArgument s3.malformed_xml, s3.not_implemented."""
     tree = yield from parse_document(data, "ReplicationConfiguration")
     rules = children(tree, "Rule")
     if not 1 <= len(rules) <= RULES_MAX:
-        raise malformed_xml(f"1 to {RULES_MAX} Rule elements are required")
+        raise malformed_xml_error(f"1 to {RULES_MAX} Rule elements are required")
     return tuple(_parse_rule(rule, bucket) for rule in rules)
 
 
@@ -50,22 +50,26 @@ def _render_filter(rule: Rule) -> str:
 
 
 def _parse_rule(rule: Element, bucket: str) -> Rule:
-    status, priority = text_of(rule, "Status"), text_of(rule, "Priority") or "0"
+    status, priority = find_child_text(rule, "Status"), find_child_text(rule, "Priority") or "0"
     if status not in {"Enabled", "Disabled"} or not _PRIORITY.fullmatch(priority):
-        raise malformed_xml("a Rule's Status must be Enabled or Disabled, and its Priority must be a number")
+        raise malformed_xml_error("a Rule's Status must be Enabled or Disabled, and its Priority must be a number")
     _require_supported(rule)
     conditions = [*children(rule, "Prefix"), *(node for parent in children(rule, "Filter") for node in parent.children)]
     parts = [part for node in conditions for part in (node.children if node.name == "And" else [node])]
     prefixes = [node.text for node in parts if node.name == "Prefix"]
-    tags = {text_of(node, "Key") or "": text_of(node, "Value") or "" for node in parts if node.name == "Tag"}
+    tags = {
+        find_child_text(node, "Key") or "": find_child_text(node, "Value") or "" for node in parts if node.name == "Tag"
+    }
     if len(prefixes) > 1 or len(prefixes) + len(tags) != len(parts) or "" in tags or len(tags) > TAGS_MAX:
-        raise malformed_xml(f"a Filter can have at most one Prefix and {TAGS_MAX} Tag elements, each with a unique Key")
+        raise malformed_xml_error(
+            f"a Filter can have at most one Prefix and {TAGS_MAX} Tag elements, each with a unique Key"
+        )
     return Rule(
         region=_parse_destination(rule, bucket),
         prefix="".join(prefixes),
         tags=tuple(sorted(tags.items())),
         enabled=status == "Enabled",
-        name=text_of(rule, "ID") or "",
+        name=find_child_text(rule, "ID") or "",
         priority=int(priority),
     )
 
@@ -74,7 +78,7 @@ def _require_supported(rule: Element) -> None:
     for child in rule.children:
         if child.name not in _RULE_ELEMENTS:
             raise _unsupported_error(child.name[:64], "omit it")
-        if child.name in _ALWAYS_ON and text_of(child, "Status") != "Enabled":
+        if child.name in _ALWAYS_ON and find_child_text(child, "Status") != "Enabled":
             raise _unsupported_error(
                 f"Disabling {child.name}", "regions keep shared data identical, so set it to Enabled"
             )
@@ -82,9 +86,9 @@ def _require_supported(rule: Element) -> None:
 
 def _parse_destination(rule: Element, bucket: str) -> str:
     destinations = children(rule, "Destination")
-    arn = _DESTINATION.fullmatch(text_of(destinations[0], "Bucket") or "") if len(destinations) == 1 else None
+    arn = _DESTINATION.fullmatch(find_child_text(destinations[0], "Bucket") or "") if len(destinations) == 1 else None
     if arn is None:
-        raise malformed_xml(f"a Rule requires one Destination with the Bucket arn:aws:s3:REGION::{bucket}")
+        raise malformed_xml_error(f"a Rule requires one Destination with the Bucket arn:aws:s3:REGION::{bucket}")
     if arn[2] != bucket:
         raise _unsupported_error(
             "A different destination bucket", f"specify a region, as in arn:aws:s3:REGION::{bucket}"

@@ -34,7 +34,7 @@ _SIGNED_PARAMETERS = SUB_RESOURCES | frozenset(
 
 @frozen
 class QueryClaim:
-    """The credentials in a version 2 presigned URL. They are untrusted until `verify_query` succeeds."""
+    """The credentials in a version 2 presigned URL. They are untrusted until `verify_presigned_v2` succeeds."""
 
     access_key: str
     signature: str
@@ -42,7 +42,7 @@ class QueryClaim:
     payload: str
 
 
-def is_query_signed(head: RequestHead) -> bool:
+def is_presigned_v2(head: RequestHead) -> bool:
     return "Signature" in head.query and "AWSAccessKeyId" in head.query and "authorization" not in head.headers
 
 
@@ -62,7 +62,7 @@ def read_query_claim(head: RequestHead, *, now_seconds: int) -> QueryClaim:
     )
 
 
-def verify_query(head: RequestHead, claim: QueryClaim, secret: str, *, host_bucket: str = "") -> None:
+def verify_presigned_v2(head: RequestHead, claim: QueryClaim, secret: str, *, host_bucket: str = "") -> None:
     """Verifies the signature. `host_bucket` is the bucket named by the Host header.
 
     Raises Unauthenticated s3.signature_does_not_match.

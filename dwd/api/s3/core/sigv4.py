@@ -25,8 +25,8 @@ from dwd.objects.s3protocol.signing import (
     ALGORITHM,
     UNSIGNED_PAYLOAD,
     canonical_query,
-    scope_of,
-    signature,
+    compute_signature,
+    credential_scope,
     string_to_sign,
 )
 
@@ -55,7 +55,7 @@ class Claim:
 
     @property
     def scope(self) -> str:
-        return scope_of(self.date, self.region, self.service)
+        return credential_scope(self.date, self.region, self.service)
 
 
 def is_signed(head: RequestHead) -> bool:
@@ -133,7 +133,7 @@ def _is_presigned(head: RequestHead) -> bool:
 
 def _signature_matches(method: str, path: str, tail: str, claim: Claim, key: bytes) -> bool:
     text = string_to_sign(f"{method}\n{path}\n{tail}", stamp=claim.stamp, scope=claim.scope)
-    return hmac.compare_digest(signature(key, text), claim.signature)
+    return hmac.compare_digest(compute_signature(key, text), claim.signature)
 
 
 def _parse_header_claim(header: str, head: RequestHead, sts_payload: str) -> Claim:

@@ -16,7 +16,7 @@ from dwd.base.work import Work
 from dwd.blocks.placement.core.classes import STANDARD, check_class
 from dwd.objects.core.lifecycle_actions import LATEST_MS
 from dwd.objects.s3protocol.dates import http_date, iso_date
-from dwd.objects.s3protocol.xml_read import malformed_xml, parse_document, text_of
+from dwd.objects.s3protocol.xml_read import find_child_text, malformed_xml_error, parse_document
 from dwd.objects.s3protocol.xml_write import element
 from dwd.objects.values import ObjectHeaders
 
@@ -42,7 +42,7 @@ def storage_class_headers(given: ObjectHeaders) -> dict[str, str]:
     return {HEADER: given.storage_class, "x-amz-restore": f'ongoing-request="false", expiry-date="{expiry}"'}
 
 
-def class_element(storage_class: str) -> str:
+def render_storage_class(storage_class: str) -> str:
     return element("StorageClass", storage_class or STANDARD)
 
 
@@ -64,7 +64,7 @@ def render_restore_status(given: ObjectHeaders) -> str:
     return f"<RestoreStatus>{element('IsRestoreInProgress', value=False)}{expiry}</RestoreStatus>"
 
 
-def read_restore(data: bytes) -> Work[int]:
+def parse_restore_days(data: bytes) -> Work[int]:
     """Parses a RestoreRequest and returns its number of days.
 
     Raises InvalidArgument s3.malformed_xml, or s3.not_implemented for a SELECT request.
@@ -74,10 +74,10 @@ def read_restore(data: bytes) -> Work[int]:
     tree = yield from parse_document(data, "RestoreRequest")
     if any(child.name in {"Type", "SelectParameters", "OutputLocation"} for child in tree.children):
         raise InvalidArgument("s3.not_implemented", "Restore requests that query objects are not supported")
-    days = text_of(tree, "Days")
+    days = find_child_text(tree, "Days")
     if days is None:
         return DAYS_DEFAULT
     day_count = parse_number(days.strip())
     if not day_count:
-        raise malformed_xml("Days must be a positive integer")
+        raise malformed_xml_error("Days must be a positive integer")
     return day_count

@@ -10,7 +10,7 @@ from urllib.parse import parse_qsl, urlencode
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.work import Work
-from dwd.objects.s3protocol.xml_read import Element, children, malformed_xml, parse_document, text_of
+from dwd.objects.s3protocol.xml_read import Element, children, find_child_text, malformed_xml_error, parse_document
 from dwd.objects.s3protocol.xml_write import document, element
 
 OBJECT_TAGS_MAX = 10
@@ -24,7 +24,7 @@ def read_tags(data: bytes, tags_max: int) -> Work[dict[str, str]]:
     tree = yield from parse_document(data, "Tagging")
     sets = children(tree, "TagSet")
     if len(sets) != 1:
-        raise malformed_xml("exactly one TagSet is required")
+        raise malformed_xml_error("exactly one TagSet is required")
     return parse_tag_elements(sets[0], tags_max)
 
 
@@ -32,9 +32,9 @@ def parse_tag_elements(parent: Element, tags_max: int) -> dict[str, str]:
     """Reads the Tag elements under `parent`. Raises as `read_tags` does."""
     pairs = []
     for tag in children(parent, "Tag"):
-        key, value = text_of(tag, "Key"), text_of(tag, "Value")
+        key, value = find_child_text(tag, "Key"), find_child_text(tag, "Value")
         if key is None or value is None:
-            raise malformed_xml("a Tag requires a Key and a Value")
+            raise malformed_xml_error("a Tag requires a Key and a Value")
         pairs.append((key, value))
     return validate_tags(pairs, tags_max)
 

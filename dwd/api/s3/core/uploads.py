@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
-from dwd.api.s3.core.digest_headers import parse_kind
+from dwd.api.s3.core.digest_headers import parse_checksum_kind
 from dwd.api.s3.core.documents import checksum_elements, checksum_tag, etag_element, render_owner
 from dwd.api.s3.core.listing import choose_name_escaper, render_common_prefixes
 from dwd.api.s3.core.parameters import PART_NUMBER_MAX, parse_page_limit, parse_part_number, wants_url_encoding
-from dwd.api.s3.core.storage_classes import class_element
+from dwd.api.s3.core.storage_classes import render_storage_class
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_number
@@ -19,7 +19,7 @@ from dwd.base.work import Work
 from dwd.objects.core.hashers import COMPOSITE_ONLY, FULL_OBJECT_ONLY
 from dwd.objects.s3protocol.checksums import DIGEST_BYTES, KIND_OF_HEADER, decode_digest
 from dwd.objects.s3protocol.dates import iso_date
-from dwd.objects.s3protocol.xml_read import Element, children, malformed_xml, parse_document, texts_of
+from dwd.objects.s3protocol.xml_read import Element, child_texts_by_name, children, malformed_xml_error, parse_document
 from dwd.objects.s3protocol.xml_write import collect_rows, document, element, escape
 from dwd.objects.values import Checksum, ChecksumKind, CompletedPart, PartPage, UploadInfo, UploadPage
 
@@ -34,9 +34,9 @@ def read_completion(data: bytes) -> Work[tuple[CompletedPart, ...]]:
     tree = yield from parse_document(data, "CompleteMultipartUpload")
     nodes = children(tree, "Part")
     if not nodes:
-        raise malformed_xml("at least one Part is required")
+        raise malformed_xml_error("at least one Part is required")
     if len(nodes) > PART_NUMBER_MAX:
-        raise malformed_xml("too many Parts")
+        raise malformed_xml_error("too many Parts")
     parts: list[CompletedPart] = []
     for start in range(0, len(nodes), _PARTS_A_PIECE):
         yield
@@ -45,10 +45,10 @@ def read_completion(data: bytes) -> Work[tuple[CompletedPart, ...]]:
 
 
 def _parse_part(part: Element) -> CompletedPart:
-    fields = texts_of(part)
+    fields = child_texts_by_name(part)
     number, etag = fields.get("PartNumber"), fields.get("ETag")
     if number is None or etag is None:
-        raise malformed_xml("a Part has no PartNumber or ETag")
+        raise malformed_xml_error("a Part has no PartNumber or ETag")
     checksum = None
     for tag, text in fields.items():
         if tag in _KIND_OF_TAG and (value := text.strip()):
@@ -71,7 +71,7 @@ def parse_upload_checksum(headers: Mapping[str, str]) -> tuple[ChecksumKind | No
         if checksum_type:
             raise InvalidArgument("s3.invalid_request", "x-amz-checksum-type requires x-amz-checksum-algorithm.")
         return _NO_CHECKSUM
-    kind = parse_kind(algorithm, "x-amz-checksum-algorithm")
+    kind = parse_checksum_kind(algorithm, "x-amz-checksum-algorithm")
     composite = bool(claims_composite(headers)) if checksum_type else kind not in FULL_OBJECT_ONLY
     if (composite and kind in FULL_OBJECT_ONLY) or (not composite and kind in COMPOSITE_ONLY):
         raise InvalidArgument(
@@ -128,7 +128,7 @@ def parts_document(page: PartPage, *, after: int, limit: int) -> Work[bytes]:
         element("UploadId", upload.upload_id),
         render_owner(upload.initiator, "Initiator"),
         render_owner(upload.owner),
-        class_element(upload.storage_class),
+        render_storage_class(upload.storage_class),
         element("PartNumberMarker", after),
         element("NextPartNumberMarker", parts[-1].number if parts else after),
         element("MaxParts", limit),
@@ -187,7 +187,7 @@ def uploads_document(bucket: str, query: UploadsQuery, page: UploadPage) -> Work
     content += yield from collect_rows(
         f"<Upload><Key>{escape_name(upload.key)}</Key><UploadId>{escape(upload.upload_id)}</UploadId>"
         f"{render_owner(upload.initiator, 'Initiator')}{render_owner(upload.owner)}"
-        f"{class_element(upload.storage_class)}"
+        f"{render_storage_class(upload.storage_class)}"
         f"<Initiated>{iso_date(upload.initiated_unix_ms)}</Initiated>{_render_checksum(upload)}</Upload>"
         for upload in page.uploads
     )

@@ -20,7 +20,7 @@ from dwd.base.errors import InvalidArgument, Unauthenticated
 from dwd.base.frozen import fast_dataclass
 from dwd.objects.core.hashers import Hasher, new_hasher
 from dwd.objects.s3protocol.checksums import DIGEST_BYTES, HEADER_OF, decode_digest, encode_digest
-from dwd.objects.s3protocol.signing import signature
+from dwd.objects.s3protocol.signing import compute_signature
 from dwd.objects.values import Checksum
 
 _EMPTY_SHA256 = hashlib.sha256().hexdigest()
@@ -142,7 +142,7 @@ class Verifier:
 
 
 def _verify_signature(key: bytes, text: str, claimed: str) -> str:
-    expected = signature(key, text)
+    expected = compute_signature(key, text)
     if not hmac.compare_digest(expected.encode(), claimed.encode("utf-8", "replace")):
         raise Unauthenticated("s3.signature_does_not_match", "A chunk signature does not match the chunk data.")
     return expected

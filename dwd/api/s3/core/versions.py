@@ -10,13 +10,13 @@ from collections.abc import Callable, Mapping
 from dwd.api.s3.core.documents import etag_element, render_owner
 from dwd.api.s3.core.listing import choose_name_escaper, render_common_prefixes
 from dwd.api.s3.core.parameters import parse_page_limit, wants_url_encoding
-from dwd.api.s3.core.storage_classes import class_element, render_restore_status
+from dwd.api.s3.core.storage_classes import render_restore_status, render_storage_class
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.versions import Versioning
 from dwd.base.work import Work
 from dwd.objects.s3protocol.dates import iso_date
-from dwd.objects.s3protocol.xml_read import children, malformed_xml, parse_document, text_of
+from dwd.objects.s3protocol.xml_read import children, find_child_text, malformed_xml_error, parse_document
 from dwd.objects.s3protocol.xml_write import collect_rows, document, element
 from dwd.objects.values import VersionInfo, VersionPage, VersionRequest
 
@@ -54,18 +54,21 @@ def read_versioning(data: bytes) -> Work[Versioning]:
     Raises InvalidArgument s3.malformed_xml, or s3.not_implemented for MFA delete and MinIO's exclusions.
     """
     tree = yield from parse_document(data, "VersioningConfiguration")
-    if text_of(tree, "MfaDelete") not in {None, "Disabled"}:
+    if find_child_text(tree, "MfaDelete") not in {None, "Disabled"}:
         raise InvalidArgument("s3.not_implemented", "MFA delete is not supported", parameter="MfaDelete")
-    if children(tree, "ExcludedPrefixes") or (text_of(tree, "ExcludeFolders") or "").lower() not in {"", "false"}:
+    if children(tree, "ExcludedPrefixes") or (find_child_text(tree, "ExcludeFolders") or "").lower() not in {
+        "",
+        "false",
+    }:
         message = (
             "MinIO's ExcludedPrefixes and ExcludeFolders are not supported. Expire versions with a lifecycle rule."
         )
         raise InvalidArgument("s3.not_implemented", message)
-    status = text_of(tree, "Status")
+    status = find_child_text(tree, "Status")
     for versioning, name in _STATUS.items():
         if status == name:
             return versioning
-    raise malformed_xml("Status must be Enabled or Suspended")
+    raise malformed_xml_error("Status must be Enabled or Suspended")
 
 
 @frozen
@@ -151,6 +154,6 @@ def _render_version(entry: VersionInfo, escape_name: Callable[[str], str], extra
         return f"<DeleteMarker>{shared}{extra_xml}</DeleteMarker>"
     return (
         f"<Version>{shared}{etag_element(info.etag)}<Size>{info.size}</Size>{extra_xml}"
-        f"{class_element(info.headers.storage_class)}"
+        f"{render_storage_class(info.headers.storage_class)}"
         f"{render_restore_status(info.headers) if restores else ''}</Version>"
     )

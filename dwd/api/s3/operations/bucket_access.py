@@ -12,7 +12,7 @@ from dwd.api.s3.core.bucket_access import (
 )
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
 from dwd.base.former_keywords import bind_new_keywords
-from dwd.objects.access.document import require_size
+from dwd.objects.access.document import check_policy_size
 from dwd.objects.access.policy_errors import POLICY_BYTES_MAX
 
 
@@ -34,7 +34,7 @@ async def handle_policy_status(exchange: Exchange) -> Reply:
 async def handle_put_policy(exchange: Exchange) -> Reply:
     """PUT /bucket?policy: PutBucketPolicy. Source: AWS PutBucketPolicy."""
     body = exchange.body()
-    require_size(body.length or 0)
+    check_policy_size(body.length or 0)
     document = await body.read_all(POLICY_BYTES_MAX)
     set_policy = bind_new_keywords(exchange.access.set_policy, may_unblock=True)
     await set_policy(exchange.caller, exchange.head.bucket, bytes(document), deadline=exchange.deadline())
@@ -66,7 +66,7 @@ async def handle_delete_ownership(exchange: Exchange) -> Reply:
     return Reply(status=204)
 
 
-async def handle_get_block(exchange: Exchange) -> Reply:
+async def handle_get_access_block(exchange: Exchange) -> Reply:
     """GET /bucket?publicAccessBlock: GetPublicAccessBlock. Source: AWS GetPublicAccessBlock."""
     block = await exchange.access.public_access_block(
         exchange.caller, exchange.head.bucket, deadline=exchange.deadline()
@@ -74,7 +74,7 @@ async def handle_get_block(exchange: Exchange) -> Reply:
     return xml_reply(public_access_block_document(block))
 
 
-async def handle_put_block(exchange: Exchange) -> Reply:
+async def handle_put_access_block(exchange: Exchange) -> Reply:
     """PUT /bucket?publicAccessBlock: PutPublicAccessBlock. Source: AWS PutPublicAccessBlock."""
     block = await exchange.parse_body(read_public_access_block, DOCUMENT_BYTES_MAX)
     await exchange.access.set_public_access_block(
@@ -83,7 +83,7 @@ async def handle_put_block(exchange: Exchange) -> Reply:
     return Reply()
 
 
-async def handle_delete_block(exchange: Exchange) -> Reply:
+async def handle_delete_access_block(exchange: Exchange) -> Reply:
     """DELETE /bucket?publicAccessBlock: DeletePublicAccessBlock. Source: AWS DeletePublicAccessBlock."""
     await exchange.access.set_public_access_block(
         exchange.caller, exchange.head.bucket, None, deadline=exchange.deadline()

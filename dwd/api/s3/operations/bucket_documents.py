@@ -7,7 +7,7 @@ from functools import partial
 
 from dwd.api.s3 import cross_origin
 from dwd.api.s3.core import access_lines, cors
-from dwd.api.s3.core.lifecycle import SMALL_OBJECTS, lifecycle_document, read_lifecycle, read_small_objects
+from dwd.api.s3.core.lifecycle import SMALL_OBJECTS, lifecycle_document, parse_transition_minimum, read_lifecycle
 from dwd.api.s3.core.tagging import BUCKET_TAGS_MAX, decode_tags, encode_tags, read_tags, tags_document
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
 from dwd.base.errors import NotFound
@@ -60,7 +60,7 @@ async def handle_get_lifecycle(exchange: Exchange) -> Reply:
 
 
 async def handle_put_lifecycle(exchange: Exchange) -> Reply:
-    small_objects = read_small_objects(exchange.head.headers.get(SMALL_OBJECTS))
+    small_objects = parse_transition_minimum(exchange.head.headers.get(SMALL_OBJECTS))
     rules = await exchange.parse_body(read_lifecycle, LIFECYCLE_BYTES_MAX)
     await exchange.store_document(LIFECYCLE, encode_rules(Rules(rules=rules, small_objects=small_objects)))
     return Reply(headers={SMALL_OBJECTS: small_objects.value} if small_objects.value else {})
@@ -81,7 +81,7 @@ async def handle_get_logging(exchange: Exchange) -> Reply:
 
 async def handle_put_logging(exchange: Exchange) -> Reply:
     """Handles PutBucketLogging. The caller must be allowed to see the bucket that the log goes to."""
-    target = await exchange.parse_body(access_lines.read_target, LOGGING_BYTES_MAX)
+    target = await exchange.parse_body(access_lines.parse_logging_status, LOGGING_BYTES_MAX)
     if target is not None:
         await exchange.objects.bucket(exchange.caller, target.bucket, deadline=exchange.deadline())
         if exchange.caller.rights is not None:  # logs are written as the owner, without this caller's limits

@@ -134,7 +134,7 @@ async def handle(exchange: Exchange) -> Reply:
         body,
         headers=parse_upload_headers(upload),
         acl=read_acl_headers(headers),
-        encryption=parse_encryption_headers(headers, secure=exchange.secure),
+        encryption=parse_encryption_headers(headers, secure=exchange.allows_customer_keys),
         deadline=exchange.deadline(size),
     )
     request.size, request.sample = info.size, body.sample

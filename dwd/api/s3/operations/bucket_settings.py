@@ -8,7 +8,7 @@ from __future__ import annotations
 from functools import partial
 
 from dwd.api.s3.core.encryption import bucket_encryption_document, read_bucket_encryption
-from dwd.api.s3.core.replication import read_destinations, replication_document
+from dwd.api.s3.core.replication import parse_replication_rules, replication_document
 from dwd.api.s3.core.routing import BUCKET_SETTINGS
 from dwd.api.s3.core.versions import read_versioning, versioning_document
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
@@ -104,7 +104,7 @@ async def handle_get_replication(exchange: Exchange) -> Reply:
 async def handle_put_replication(exchange: Exchange) -> Reply:
     """Answers PutBucketReplication."""
     bucket = exchange.head.bucket
-    rules = await exchange.parse_body(partial(read_destinations, bucket=bucket), REPLICATION_BYTES_MAX)
+    rules = await exchange.parse_body(partial(parse_replication_rules, bucket=bucket), REPLICATION_BYTES_MAX)
     await exchange.objects.set_destinations(exchange.caller, bucket, rules, deadline=exchange.deadline())
     return Reply(status=200)
 

@@ -17,7 +17,7 @@ from dwd.meta.core.control.documents import OBJECT_LOCK
 from dwd.objects.access.acl import AclSpec, Canned
 from dwd.objects.access.actions import Action
 from dwd.objects.core.object_lock import LockRule, encode_rule
-from dwd.objects.s3protocol.xml_read import children, malformed_xml, parse_document, text_of
+from dwd.objects.s3protocol.xml_read import children, find_child_text, malformed_xml_error, parse_document
 from dwd.runtime.turns import run_in_steps
 
 _LOCKING = (Action.PUT_BUCKET_VERSIONING, Action.PUT_BUCKET_OBJECT_LOCK_CONFIGURATION)
@@ -118,8 +118,8 @@ def _read_configuration(data: bytes) -> Work[tuple[str, bytes]]:
     tree = yield from parse_document(data, "CreateBucketConfiguration")
     sets = children(tree, "Tags")
     if len(sets) > 1 or any(child.children and child.name != "Tags" for child in tree.children):
-        raise malformed_xml(
+        raise malformed_xml_error(
             "only LocationConstraint and one Tags element are allowed; directory buckets are not supported"
         )
     tags = parse_tag_elements(sets[0], BUCKET_TAGS_MAX) if sets else {}
-    return (text_of(tree, "LocationConstraint") or "").strip(), encode_tags(tags)
+    return (find_child_text(tree, "LocationConstraint") or "").strip(), encode_tags(tags)

@@ -6,7 +6,7 @@ from dwd.api.s3.core.access_lines import Touched
 from dwd.api.s3.core.access_lists import read_acl_headers
 from dwd.api.s3.core.conditions import parse_write_condition
 from dwd.api.s3.core.copy_source import read_copy_source, replaces_metadata
-from dwd.api.s3.core.digest_headers import parse_kind
+from dwd.api.s3.core.digest_headers import parse_checksum_kind
 from dwd.api.s3.core.documents import render_copy_result
 from dwd.api.s3.core.encryption import encryption_headers
 from dwd.api.s3.core.lifecycle import expiry_headers
@@ -23,7 +23,7 @@ from dwd.net.middleware.request import Effect
 
 async def handle(exchange: Exchange) -> Reply:
     head = exchange.head
-    source = await resolve_source(exchange, read_copy_source(head.headers, secure=exchange.secure))
+    source = await resolve_source(exchange, read_copy_source(head.headers, secure=exchange.allows_customer_keys))
     encryption = await read_requested_encryption(exchange)
     replace = replaces_metadata(head.headers)
     if REDIRECT in head.headers and not replace:
@@ -44,7 +44,7 @@ async def handle(exchange: Exchange) -> Reply:
             head.bucket,
             head.key,
             headers=make_header_copier(exchange),
-            checksum=None if algorithm is None else parse_kind(algorithm, "x-amz-checksum-algorithm"),
+            checksum=None if algorithm is None else parse_checksum_kind(algorithm, "x-amz-checksum-algorithm"),
             precondition=parse_write_condition(head.headers),
             encryption=encryption,
             acl=read_acl_headers(head.headers),

@@ -5,7 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 
 from dwd.api.s3.core.access_lines import Touched
-from dwd.api.s3.core.batch_delete import DOCUMENT_BYTES_MAX, DeleteItem, Outcome, read_batch, render_delete_result
+from dwd.api.s3.core.batch_delete import (
+    DOCUMENT_BYTES_MAX,
+    DeleteItem,
+    Outcome,
+    parse_delete_batch,
+    render_delete_result,
+)
 from dwd.api.s3.core.conditions import parse_delete_condition, parse_write_condition
 from dwd.api.s3.core.versions import bypasses_governance, deletion_headers
 from dwd.api.s3.errors import s3_error
@@ -61,7 +67,7 @@ async def handle_batch(exchange: Exchange) -> Reply:
 
     Keys are deleted a few at a time: each is a separate Raft command, and the log batches them.
     """
-    batch = await exchange.parse_body(read_batch, DOCUMENT_BYTES_MAX)
+    batch = await exchange.parse_body(parse_delete_batch, DOCUMENT_BYTES_MAX)
     # Each key is authorized separately.
     await exchange.objects.bucket(exchange.caller, exchange.head.bucket, action=None, deadline=exchange.deadline())
     outcomes: list[Outcome | None] = [None] * len(batch.items)

@@ -51,7 +51,7 @@ async def handle_attributes(exchange: Exchange) -> Reply:
         exchange.caller,
         head.bucket,
         head.key,
-        customer_key=parse_customer_key(head.headers, secure=exchange.secure),
+        customer_key=parse_customer_key(head.headers, secure=exchange.allows_customer_keys),
         version=head.query.get("versionId", ""),
         after=query.after,
         limit=query.limit,

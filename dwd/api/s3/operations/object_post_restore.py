@@ -5,7 +5,7 @@ Source: AWS RestoreObject, which returns 202 while a copy is being made and 200 
 
 from __future__ import annotations
 
-from dwd.api.s3.core.storage_classes import ARCHIVES, read_restore
+from dwd.api.s3.core.storage_classes import ARCHIVES, parse_restore_days
 from dwd.api.s3.exchange import Exchange, Reply
 from dwd.base.errors import Conflict
 from dwd.base.units import KIB
@@ -15,7 +15,7 @@ DOCUMENT_BYTES_MAX = 64 * KIB
 
 
 async def handle(exchange: Exchange) -> Reply:
-    days = await exchange.parse_body(read_restore, DOCUMENT_BYTES_MAX)
+    days = await exchange.parse_body(parse_restore_days, DOCUMENT_BYTES_MAX)
     info = await exchange.look(Action.RESTORE_OBJECT)
     if info.headers.storage_class not in ARCHIVES:
         raise Conflict("s3.not_archived", "Restore is not allowed for the object's current storage class")

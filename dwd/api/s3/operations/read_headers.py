@@ -32,7 +32,7 @@ def read_selection(exchange: Exchange) -> Selection:
     if not head.query and _SELECTING.isdisjoint(head.headers):
         return _WHOLE
     reject_sse_headers(head.headers)
-    customer = parse_customer_key(head.headers, secure=exchange.secure)
+    customer = parse_customer_key(head.headers, secure=exchange.allows_customer_keys)
     byte_range = parse_range(head.headers.get("range"))
     text = head.query.get("partNumber")
     version = head.query.get("versionId", "")

@@ -81,7 +81,7 @@ async def handle_copy_part(exchange: Exchange) -> Reply:
     head = exchange.head
     reject_sse_headers(head.headers)
     number = parse_part_number(head.query.get("partNumber", ""))
-    source = await resolve_source(exchange, read_copy_source(head.headers, secure=exchange.secure))
+    source = await resolve_source(exchange, read_copy_source(head.headers, secure=exchange.allows_customer_keys))
     async with exchange.guard_object(Effect.READ, source.bucket, source.key, source.version):
         part = await exchange.objects.copy_part(
             exchange.caller,
@@ -91,7 +91,7 @@ async def handle_copy_part(exchange: Exchange) -> Reply:
             head.key,
             head.query["uploadId"],
             number,
-            customer_key=parse_customer_key(head.headers, secure=exchange.secure),
+            customer_key=parse_customer_key(head.headers, secure=exchange.allows_customer_keys),
             deadline=exchange.deadline(PUT_BYTES_MAX),
         )
     return xml_reply(
@@ -113,7 +113,7 @@ async def handle_list_parts(exchange: Exchange) -> Reply:
         head.query["uploadId"],
         after=after,
         limit=max(limit, 1),
-        customer_key=parse_customer_key(head.headers, secure=exchange.secure),
+        customer_key=parse_customer_key(head.headers, secure=exchange.allows_customer_keys),
         deadline=exchange.deadline(),
     )
     document = parts_document(page, after=after, limit=limit)
@@ -135,7 +135,7 @@ async def handle_complete(exchange: Exchange) -> Reply:
             checksum=parse_completion_checksum(head.headers),
             checksum_composite=claims_composite(head.headers),
             size=parse_object_size(head.headers),
-            customer_key=parse_customer_key(head.headers, secure=exchange.secure),
+            customer_key=parse_customer_key(head.headers, secure=exchange.allows_customer_keys),
         ),
         precondition=parse_write_condition(head.headers),
         deadline=exchange.deadline(),

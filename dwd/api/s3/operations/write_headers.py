@@ -54,7 +54,7 @@ async def read_requested_encryption(exchange: Exchange) -> Encryption | None:
     """
     head = exchange.head
     try:
-        return parse_encryption_headers(head.headers, secure=exchange.secure)
+        return parse_encryption_headers(head.headers, secure=exchange.allows_customer_keys)
     except InvalidArgument:
         await exchange.objects.bucket(
             exchange.caller, head.bucket, action=Action.PUT_OBJECT, key=head.key, deadline=exchange.deadline()

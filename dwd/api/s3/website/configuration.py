@@ -15,7 +15,7 @@ from dwd.base.json_form import from_json
 from dwd.base.work import Work
 from dwd.objects.core.names import KEY
 from dwd.objects.s3protocol.encoding import encode
-from dwd.objects.s3protocol.xml_read import Element, children, malformed_xml, parse_document, text_of
+from dwd.objects.s3protocol.xml_read import Element, children, find_child_text, malformed_xml_error, parse_document
 from dwd.objects.s3protocol.xml_write import document, element
 
 KIND = "website"
@@ -130,7 +130,7 @@ def _read_fields(tree: Element, name: str, known: Collection[str]) -> Fields:
     fields: Fields = {}
     for group in children(tree, name):
         _require_known(group, known)
-        fields |= {tag: text for tag in known if (text := text_of(group, tag)) is not None}
+        fields |= {tag: text for tag in known if (text := find_child_text(group, tag)) is not None}
     for field, text in fields.items():
         if field in _FORMS and not _FORMS[field].fullmatch(text):
             raise _argument_error(f"The value of {field} is not valid: {text[:64]!r}")
@@ -142,7 +142,7 @@ def _read_fields(tree: Element, name: str, known: Collection[str]) -> Fields:
 def _require_known(tree: Element, known: Collection[str]) -> None:
     for child in tree.children:
         if child.name not in known:
-            raise malformed_xml(f"{tree.name} has no element {child.name[:64]}")
+            raise malformed_xml_error(f"{tree.name} has no element {child.name[:64]}")
 
 
 def _render_group(name: str, fields: Mapping[str, str]) -> str:

@@ -26,7 +26,7 @@ def header_line(cluster: ClusterId, first: int, last: int, selection: str = "") 
     return _format_line(export=FORMAT, cluster=cluster, first=first, last=last, selection=selection)
 
 
-def record_line(record: Record) -> str:
+def format_record_line(record: Record) -> str:
     """Formats a record as one line of JSON. Raises Corrupt."""
     unix_ms, texts = split_event(record.body)
     chain = (record.stamp, record.node, record.previous.hex(), record.hash.hex())
@@ -44,7 +44,7 @@ def closing_line(digest: bytes, signature: bytes) -> str:
 
 
 def proof_lines(record: Record, path: Iterable[bytes], root: Root) -> str:
-    return _format_line(proof=FORMAT, path=b"".join(path).hex()) + record_line(record) + root_line(root)
+    return _format_line(proof=FORMAT, path=b"".join(path).hex()) + format_record_line(record) + root_line(root)
 
 
 def csv_line(record: Record) -> str:

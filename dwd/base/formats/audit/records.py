@@ -48,13 +48,13 @@ class Record:
         return act
 
 
-def record_hash(sequence: int, stamp: int, node: int, previous: bytes, body: bytes) -> bytes:
+def hash_record(sequence: int, stamp: int, node: int, previous: bytes, body: bytes) -> bytes:
     return sha256(_LEAF_HEAD.pack(VERSION, sequence, stamp, node, previous) + body).digest()
 
 
 def build_chained_record(sequence: int, stamp: Stamp, node: NodeId, previous: bytes, body: bytes) -> Record:
     """Returns the record of these fields, with its hash."""
-    digest = record_hash(sequence, stamp, node, previous, body)
+    digest = hash_record(sequence, stamp, node, previous, body)
     return Record(sequence=sequence, stamp=stamp, node=node, previous=previous, body=body, hash=digest)
 
 

@@ -13,7 +13,7 @@ from hashlib import sha256
 
 from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, Stamp
-from dwd.base.signatures import is_signed
+from dwd.base.signatures import is_valid_signature
 
 ROOT_RECORDS_MAX = 1 << 18
 """The maximum number of records under one signed root, so a busy hour has several roots.
@@ -55,4 +55,4 @@ class Root:
 
     def is_signed_by(self, public_key: bytes) -> bool:
         """Tells whether the signature is that of the key, which is given as its 32 raw bytes."""
-        return is_signed(public_key, self.signature, self.message)
+        return is_valid_signature(public_key, self.signature, self.message)

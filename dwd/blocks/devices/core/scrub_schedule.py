@@ -81,7 +81,7 @@ class ScrubState:
         return now_ms >= self.current.began_ms + int(period_days * DAY_SECONDS * 1000)
 
 
-def rate_of(current: Pass, now_ms: int, days: float) -> float:
+def compute_scrub_rate(current: Pass, now_ms: int, days: float) -> float:
     """Returns the bytes per second needed to finish in time, between the usual rate and HURRY_MAX times that."""
     period = days * DAY_SECONDS
     usual = max(1, current.total_bytes) / period

@@ -74,7 +74,7 @@ class FragmentHead(NamedTuple):
         return Owner(bucket=names[:bucket].decode(), key=names[bucket:].decode())
 
     @property
-    def pages(self) -> tuple[int, ...]:
+    def page_checksums(self) -> tuple[int, ...]:
         """The checksum of each page."""
         count = _count_pages(self.length)
         return struct.unpack_from(f">{count}I", self.raw, self.size - _CRC.size * (count + 1))
@@ -157,7 +157,7 @@ def decode_head(raw: Buffer) -> FragmentHead:
 
 def verify_pages(head: FragmentHead, content: Buffer, *, first_page: int = 0) -> None:
     """Verifies the whole pages in `content`, which starts at `first_page`. Raises Corrupt."""
-    pages = head.pages
+    pages = head.page_checksums
     for number, crc in enumerate(checksum_pages(content, PAGE_BYTES), first_page):
         if crc != pages[number]:
             raise Corrupt(

@@ -34,7 +34,7 @@ from dwd.base.errors import NoSpace, StorageFailed
 from dwd.base.frozen import frozen
 from dwd.base.ids import BLOCK_ID_BYTES, BlockId
 from dwd.blocks.devices.volumes.fragment import FragmentKey
-from dwd.runtime.failed_syncs import raise_checkpoint_errors, reload_wal, skip_closing_checkpoint
+from dwd.runtime.failed_syncs import install_checkpoint_hook, reload_wal, skip_closing_checkpoint
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.sqlite_errors import find_exhaustion_errno
 from dwd.runtime.system_errors import build_shortage_error
@@ -344,7 +344,7 @@ class FragmentIndex:
             self._db.pragma("auto_vacuum", "INCREMENTAL")
         self._db.execute("PRAGMA journal_mode = WAL")
         self._db.execute("PRAGMA synchronous = NORMAL")
-        raise_checkpoint_errors(self._db)
+        install_checkpoint_hook(self._db)
         version = next(iter(self._db.execute("PRAGMA user_version").fetchone() or (0,)))
         application = next(iter(self._db.execute("PRAGMA application_id").fetchone() or (0,)))
         if version not in FORMATS or application != APPLICATION_ID:

@@ -34,7 +34,7 @@ from dwd.runtime.journal.appender import Appender, Tail
 from dwd.runtime.journal.frames import Frame, Position
 from dwd.runtime.journal.segments import HEADER_BYTES
 from dwd.runtime.journal.writer import BATCH_TARGET_BYTES, GroupCommitWriter
-from dwd.runtime.os_files import read_once
+from dwd.runtime.os_files import read_uncached
 
 OVERLAY_FLUSH_ROWS = 4_096
 """The number of unflushed changes at which a flush is due."""
@@ -371,7 +371,7 @@ class Volumes:
         if place is None:
             raise _not_found_error(key)
         with self.open_files.open_for_read(place.segment) as file:
-            return read_range(file.read_at if cache else partial(read_once, file), key, place, offset, length)
+            return read_range(file.read_at if cache else partial(read_uncached, file), key, place, offset, length)
 
     def _release_unsynced_deletes(self, keys: Sequence[FragmentKey]) -> None:
         for key in keys:

@@ -111,7 +111,7 @@ class Choice:
 
 
 @lru_cache(maxsize=1024)
-def choose(policy: Policy, domains: Domains, tier: Tier = TIER_DEFAULT) -> Choice:
+def choose_profile(policy: Policy, domains: Domains, tier: Tier = TIER_DEFAULT) -> Choice:
     """Resolves a policy to a profile for these domains. `tier` is the cluster default. Raises InvalidArgument."""
     if policy.profile in {"", AUTO}:
         profile, reasons = _choose_auto(policy.tier or tier or TIER_DEFAULT, policy, domains)
@@ -137,7 +137,7 @@ def validate(policy: Policy, domains: Domains, tier: Tier = TIER_DEFAULT) -> Cho
     Raises InvalidArgument: blocks.unknown_profile, blocks.too_few_devices unless the bucket allows a fallback, or
     blocks.against_goal if the profile misses the bucket's survival goal.
     """
-    chosen = choose(policy, domains, tier)
+    chosen = choose_profile(policy, domains, tier)
     if chosen.shortfall and not policy.allow_fallback:
         profile = chosen.profile
         raise InvalidArgument(

@@ -10,7 +10,7 @@ from __future__ import annotations
 from functools import lru_cache
 
 from dwd.base.policy import AUTO, Goal, Policy, Tier
-from dwd.blocks.placement.core.choice import choose, list_equivalent_profiles, profile_meets_goal
+from dwd.blocks.placement.core.choice import choose_profile, list_equivalent_profiles, profile_meets_goal
 from dwd.blocks.placement.core.domains import Domains, compute_tolerance
 from dwd.blocks.placement.core.profiles import Kind, Profile
 
@@ -33,7 +33,7 @@ def choose_required_profile(stored: Profile, policy: Policy, domains: Domains, t
     """
     if not is_auto(policy) or stored.kind is Kind.DEPOT:
         return None
-    target = choose(policy, domains, tier).profile
+    target = choose_profile(policy, domains, tier).profile
     before, after = (
         compute_tolerance(domains, data=profile.data, parity=profile.parity) for profile in (stored, target)
     )
@@ -58,7 +58,7 @@ def choose_cheaper_profile(stored: Profile, policy: Policy, domains: Domains, ti
     """
     if not is_auto(policy) or stored.kind is Kind.DEPOT:
         return None
-    target = choose(policy, domains, tier).profile
+    target = choose_profile(policy, domains, tier).profile
     saves_space = stored.overhead > OVERHEAD_RATIO_MAX * target.overhead
     return target if saves_space and _is_as_safe(target, stored, policy.goal, domains) else None
 

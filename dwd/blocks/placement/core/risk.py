@@ -20,7 +20,7 @@ def list_refusal_reasons(movement: Movement) -> tuple[str, ...]:
     return tuple(text for survival in movement.survivals for text in _describe_drops(survival, hard=True))
 
 
-def warnings(movement: Movement) -> tuple[str, ...]:
+def list_layout_warnings(movement: Movement) -> tuple[str, ...]:
     """Returns warnings about lower zone or rack tolerance, and about lower tolerance if the move stalls."""
     messages = [text for survival in movement.survivals for text in _describe_drops(survival, hard=False)]
     for survival in movement.survivals:

@@ -59,7 +59,9 @@ def _find_unsafe_scheme(policy: Policy, topology: Topology, before: Layout | Non
     for stored in dict.fromkeys(
         choose_for_layout(policy, layout, topology).profile for layout in (before, after) if layout is not None
     ):
-        profile = choose_required_profile(stored, policy, layout_domains(after), TIER.of(topology)) or stored
+        profile = (
+            choose_required_profile(stored, policy, layout_domains(after), TIER.effective_value(topology)) or stored
+        )
         if max(fragment_losses(after, profile.fragments, domains).then.values()) > profile.parity:
             return str(profile.scheme)
     return ""

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, NodeId
-from dwd.base.units import counted, first_few
+from dwd.base.units import counted, join_first_few
 from dwd.cluster.decommission.core.facts import Facts, GroupFacts
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import NodeStanding
@@ -95,7 +95,9 @@ def list_quorum_risks(facts: Facts, changes: Collection[GroupChange]) -> tuple[s
             outcome = (
                 "have no quorum" if left < 0 else f"survive the loss of {format_voter_count(left)} instead of {now}"
             )
-            text = f"would {outcome} without the failed-over nodes ({first_few(sorted(map(facts.name_of, going)))})"
+            text = (
+                f"would {outcome} without the failed-over nodes ({join_first_few(sorted(map(facts.name_of, going)))})"
+            )
         elif change.survived_after < 0:
             text = "would be left without a quorum of working voters"
         else:

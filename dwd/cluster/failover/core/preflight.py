@@ -17,14 +17,14 @@ from collections.abc import Collection, Iterator, Mapping
 from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, NodeId
 from dwd.base.policy import Goal, Policy
-from dwd.base.units import counted, first_few, format_bytes
+from dwd.base.units import counted, format_bytes, join_first_few
 from dwd.blocks.placement.core.choice import describe_shortfall, list_equivalent_profiles, profile_meets_goal
 from dwd.blocks.placement.core.domains import Domains, meets_goal
 from dwd.blocks.placement.core.profiles import Kind
 from dwd.blocks.placement.policies import choose_for_layout, device_domains
 from dwd.cluster.decommission.core.facts import group_name
 from dwd.cluster.decommission.core.quorum import format_group_names
-from dwd.cluster.failover.core.successors import eligible_nodes, successors
+from dwd.cluster.failover.core.successors import eligible_nodes, list_leader_candidates
 from dwd.cluster.survival.core.loss_analysis import Cost, LossAnalysis
 from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
 from dwd.meta.core.absences import AbsenceKind, list_absences
@@ -82,13 +82,13 @@ def _list_blockers(analysis: LossAnalysis, cost: Cost, going: Collection[NodeId]
         return
     if cost.stopped:
         before = set(list_absences(snapshot.topology, AbsenceKind.FAILOVER)).difference(going)
-        names = first_few(sorted(node_name(snapshot.topology, node) for node in before))
+        names = join_first_few(sorted(node_name(snapshot.topology, node) for node in before))
         yield f"{_format_groups(cost.stopped)} would have no quorum" + (
             f" (already failed over: {names})" if before else ""
         )
     eligible = eligible_nodes(snapshot.topology).difference(going)
     led = (group for group in snapshot.groups if group.leader in going and group.group not in cost.stopped)
-    if no_successor := [group.group for group in led if not successors(group, eligible)]:
+    if no_successor := [group.group for group in led if not list_leader_candidates(group, eligible)]:
         yield f"no other voter could lead {_format_groups(no_successor)}"
     if changing := [group.group for group in snapshot.groups if group.configuration.is_joint]:
         yield f"a voter change is in progress in {_format_groups(changing)}"

@@ -25,7 +25,7 @@ def eligible_nodes(topology: Topology) -> frozenset[NodeId]:
     return frozenset(row.node for row in active).difference(list_absences(topology, AbsenceKind.FAILOVER))
 
 
-def successors(group: GroupFacts, takers: Collection[NodeId]) -> dict[NodeId, int]:
+def list_leader_candidates(group: GroupFacts, takers: Collection[NodeId]) -> dict[NodeId, int]:
     """Returns the other voters that could lead the group now, each with its priority."""
     return {
         member.node: member.priority
@@ -40,7 +40,7 @@ def successors(group: GroupFacts, takers: Collection[NodeId]) -> dict[NodeId, in
 
 def best_successors(group: GroupFacts, takers: Collection[NodeId]) -> tuple[NodeId, ...]:
     """Returns the highest-priority successors. A lower-priority leader would just pass the group on to them."""
-    priorities = successors(group, takers)
+    priorities = list_leader_candidates(group, takers)
     return tuple(node for node, priority in priorities.items() if priority == max(priorities.values()))
 
 

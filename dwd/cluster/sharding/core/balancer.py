@@ -101,7 +101,7 @@ class ShardBalancer:
         overloaded = [
             shard for shard in self._list_eligible(seen) if needs_split(shard, self.watches[shard.group], criteria)
         ]
-        return tuple(sorted(overloaded, key=lambda shard: -seen.rules.pressure(shard).share)[:SPLITS_LOOKED_AT])
+        return tuple(sorted(overloaded, key=lambda shard: -seen.rules.highest_pressure(shard).share)[:SPLITS_LOOKED_AT])
 
     def decide(self, seen: Situation, keys: Mapping[GroupId, KeyLoad]) -> tuple[Decision, ...]:
         """Returns the newly deferred decisions, followed by the one action to take, if any."""
@@ -151,7 +151,7 @@ class ShardBalancer:
                 shard=left.group,
                 action=Action.MERGE,
                 seen=(
-                    f"combined with shard {right.group}, at most {seen.rules.pressure(left, right)}; cold for "
+                    f"combined with shard {right.group}, at most {seen.rules.highest_pressure(left, right)}; cold for "
                     f"{watches[0].cold} windows"
                 ),
                 considered=("the seasonal forecast predicts low load for the next day",),

@@ -154,7 +154,7 @@ class Rules:
         """Returns the shards' combined size relative to the split limits."""
         return self._compute_pressure(_SIZE, shards)
 
-    def pressure(self, *shards: ShardFacts) -> Pressure:
+    def highest_pressure(self, *shards: ShardFacts) -> Pressure:
         return self._compute_pressure(range(len(THRESHOLDS)), shards)
 
     def describe_limits(self) -> tuple[str, ...]:
@@ -171,15 +171,15 @@ class Rules:
         return Pressure(share=share, measure=worst, figure=figures[worst])
 
 
-def rules_of(topology: Topology) -> Rules:
-    chosen = MODE.of(topology)
+def read_sharding_rules(topology: Topology) -> Rules:
+    chosen = MODE.effective_value(topology)
     return Rules(
         chosen=chosen,
         mode=resolve_mode(chosen, max(1, len(topology.nodes))),
-        paused=PAUSED.of(topology),
-        dry_run=DRY_RUN.of(topology),
-        window_seconds=WINDOW.of(topology),
-        thresholds=tuple(setting.of(topology) for setting in THRESHOLDS),
-        gap_seconds=MINIMUM_GAP.of(topology),
-        budget_share=DAILY_BUDGET.of(topology) / 100,
+        paused=PAUSED.effective_value(topology),
+        dry_run=DRY_RUN.effective_value(topology),
+        window_seconds=WINDOW.effective_value(topology),
+        thresholds=tuple(setting.effective_value(topology) for setting in THRESHOLDS),
+        gap_seconds=MINIMUM_GAP.effective_value(topology),
+        budget_share=DAILY_BUDGET.effective_value(topology) / 100,
     )

@@ -64,8 +64,8 @@ def dead_nodes(topology: Topology, live: Sequence[JobRow], now_ms: int) -> list[
     cluster_blocker, dead = _find_cluster_blocker(topology, down, live), []
     for row in down:
         spared_ms = (maintenance[row.node].until_ms or 0) if row.node in maintenance else 0
-        due_ms = max(stamp_ms(row.liveness_since), spared_ms) + 1000 * GRACE.of(topology)
-        if not AUTOPILOT.of(topology):
+        due_ms = max(stamp_ms(row.liveness_since), spared_ms) + 1000 * GRACE.effective_value(topology)
+        if not AUTOPILOT.effective_value(topology):
             waits_for = "autopilot is off"
         elif row.node in failovers:
             waits_for = "it is failed over and expected to return"

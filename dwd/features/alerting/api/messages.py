@@ -89,7 +89,7 @@ def delivery_info(snapshot: AlertSnapshot, delivery: Delivery) -> pb.DeliveryInf
     )
 
 
-def times_info(rule: str, times: ResponseTimes) -> pb.ResponseTimes:
+def response_times_info(rule: str, times: ResponseTimes) -> pb.ResponseTimes:
     return pb.ResponseTimes(
         rule=rule,
         alerts=times.alerts,
@@ -118,6 +118,6 @@ def _alert_info(snapshot: AlertSnapshot, alert: Alert, dedup_key: str) -> pb.Ale
         acknowledged_by=alert.acknowledged_by,
         resolved_by=alert.resolved_by,
         comment=alert.comment,
-        muted_by="" if alert.state is State.RESOLVED else snapshot.muting.reason(alert),
+        muted_by="" if alert.state is State.RESOLVED else snapshot.muting.why_muted(alert),
         dedup_key=dedup_key,
     )

@@ -10,7 +10,7 @@ from dwd.api.admin.context import PEER_SECONDS
 from dwd.base.errors import DwError, InvalidArgument, NotFound
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.work import collect
-from dwd.features.alerting.api.messages import PIECE, alert_infos, delivery_info, rule_info, times_info
+from dwd.features.alerting.api.messages import PIECE, alert_infos, delivery_info, response_times_info, rule_info
 from dwd.features.alerting.core.matchers import all_match
 from dwd.features.alerting.core.typed_matchers import parse_alert_matchers
 from dwd.features.alerting.engine.core import incidents, policies
@@ -61,7 +61,7 @@ async def count_alerts(service: AlertService) -> admin_pb2.AlertCounts:
     def classify(alert: Alert) -> str:
         if alert.state is State.ACKNOWLEDGED:
             return "acknowledged"
-        return "muted" if snapshot.muting.reason(alert) else alert.severity.name.lower()
+        return "muted" if snapshot.muting.why_muted(alert) else alert.severity.name.lower()
 
     categories = await run_in_steps(
         collect((classify(alert) for alert in snapshot.alerts if alert.state is not State.PENDING), PIECE)
@@ -99,8 +99,10 @@ async def list_history(service: AlertService, request: pb.ListAlertHistoryReques
     return pb.ListAlertHistoryReply(
         alerts=await run_in_steps(alert_infos(snapshot, latest)),
         more=totals.alerts > len(latest),
-        all=times_info("", totals),
-        rules=[times_info(*pair) for pair in sorted(by_rule.items(), key=lambda pair: (-pair[1].alerts, pair[0]))],
+        all=response_times_info("", totals),
+        rules=[
+            response_times_info(*pair) for pair in sorted(by_rule.items(), key=lambda pair: (-pair[1].alerts, pair[0]))
+        ],
     )
 
 

@@ -144,7 +144,7 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
 
     async def DropDeliveries(self, request: pb.ChangeDeliveriesRequest, context: Context) -> pb.ChangeDeliveriesReply:
         chosen = await self._service.store.change(
-            lambda draft: outbox.drop(draft, request.ids, request.channel, by=_get_caller_name(context))
+            lambda draft: outbox.drop_dead_letters(draft, request.ids, request.channel, by=_get_caller_name(context))
         )
         return pb.ChangeDeliveriesReply(ids=[delivery.name for delivery in chosen])
 
@@ -154,7 +154,7 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
 
     def _get_last_snapshot(self) -> AlertSnapshot:
         """Returns a snapshot of the alert state after the most recent change."""
-        return self._service.snapshot_of(self._service.store.last)
+        return self._service.snapshot_of(self._service.store.last_state)
 
     async def _build_change_reply(self, alerts: Iterable[Alert]) -> pb.ChangeAlertsReply:
         return pb.ChangeAlertsReply(alerts=await run_in_steps(alert_infos(self._get_last_snapshot(), alerts)))

@@ -28,7 +28,9 @@ class HeartbeatWorker:
     async def work(self) -> Progress:
         """Pings every heartbeat, and then raises Unavailable for the first that failed."""
         names = (
-            [channel.name for channel in self._store.known() if channel.genie.heartbeat] if self._is_watching() else []
+            [channel.name for channel in self._store.list_local() if channel.genie.heartbeat]
+            if self._is_watching()
+            else []
         )
         for name, outcome in zip(names, await asyncio.gather(*map(self._ping, names)), strict=True):
             if not isinstance(outcome, Delivered):

@@ -17,7 +17,7 @@ class ChannelSender:
         self._store, self._clock = store, clock
 
     def known(self) -> tuple[Channel, ...]:
-        return self._store.known()
+        return self._store.list_local()
 
     async def send(self, channel: str, notification: Notification) -> Outcome:
         try:

@@ -48,17 +48,17 @@ def request_for(channel: Channel, secrets: Secrets, notification: Notification, 
     """Returns the request for a channel of any kind but e-mail."""
     match channel.kind:
         case Kind.PAGERDUTY:
-            return pagerduty.request(channel, secrets, notification)
+            return pagerduty.build_request(channel, secrets, notification)
         case Kind.OPSGENIE:
-            return opsgenie.request(channel, secrets, notification)
+            return opsgenie.build_request(channel, secrets, notification)
         case Kind.SLACK:
-            return slack.request(secrets, notification)
+            return slack.build_request(secrets, notification)
         case Kind.TEAMS:
-            return teams.request(secrets, notification)
+            return teams.build_request(secrets, notification)
         case Kind.DISCORD:
-            return discord.request(secrets, notification)
+            return discord.build_request(secrets, notification)
         case Kind.WEBHOOK:
-            return webhook.request(secrets, notification, now_unix_ms)
+            return webhook.build_request(secrets, notification, now_unix_ms)
         case Kind.EMAIL:
             raise InvariantViolation("email is not sent over HTTP")
         case _:

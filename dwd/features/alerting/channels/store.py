@@ -15,7 +15,7 @@ from dwd.net.keys.keyring import Keyring
 KIND = "alert.channel"
 CHANNELS_MAX = 64
 BYTES_MAX = PAGE_BYTES // 2
-"""The size limit of all channels together. They must fit easily in the single page that `known` reads."""
+"""The size limit of all channels together. They must fit easily in the single page that `list_local` reads."""
 
 
 class ChannelStore:
@@ -30,7 +30,7 @@ class ChannelStore:
         self._rows: tuple[RecordRow, ...] = ()
         self._known: dict[str, Kept[Channel]] = {}
 
-    def known(self) -> tuple[Channel, ...]:
+    def list_local(self) -> tuple[Channel, ...]:
         """Returns the channels in the local replica, sorted by name."""
         return tuple(record.value for record in self._read_local().values())
 

@@ -59,7 +59,7 @@ class NotificationDispatcher:
     @property
     def quiet_seconds(self) -> float:
         """How long the worker may sleep in an idle cluster. It is 0 while deliveries are queued."""
-        return 0.0 if self._store.last.deliveries else UNTIL_CHANGE
+        return 0.0 if self._store.last_state.deliveries else UNTIL_CHANGE
 
     async def work(self) -> Progress:
         """Starts the delivery attempts that are due. Raises any control group error from an earlier attempt."""

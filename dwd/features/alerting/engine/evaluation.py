@@ -90,7 +90,7 @@ class Evaluation:
         """
         if self._tenure is None:
             return UNTIL_CHANGE
-        if self._store.last.alerts or self._store.last.incidents:
+        if self._store.last_state.alerts or self._store.last_state.incidents:
             return 0.0
         return (self._evaluated_at // LIVE_SECONDS + 1) * LIVE_SECONDS - self._clock.monotonic()
 
@@ -119,7 +119,7 @@ class Evaluation:
             self._tenure = None
             return Progress.THROTTLED
         self._last_round_at, self._unfinished = self._clock.monotonic(), () if finished else results
-        if self._store.last.deliveries:
+        if self._store.last_state.deliveries:
             self._on_round()
         return Progress.IDLE if finished else Progress.BUSY
 
@@ -142,7 +142,7 @@ class Evaluation:
 
     async def _evaluate_rules(self) -> list[RuleResult]:
         self._evaluated_at = self._clock.monotonic()
-        rules = effective_rules(self._config().rules, self._store.last.tunings)
+        rules = effective_rules(self._config().rules, self._store.last_state.tunings)
         results = await self._evaluator.evaluate([rule for name, rule in rules.items() if name not in OWN_RULES])
         self.unjudged |= {result.rule.name: result.missing_data_reason for result in results}
         return results

@@ -178,13 +178,13 @@ class QuorumLossNotifier:
         self, current: Outage, config: AlertContext, stored: EngineState, waited_ms: int
     ) -> Sequence[str]:
         alert, sending, now = current.alert, self._sending, self._clock.monotonic()
-        if Muter((), stored.silences.values(), config.rules, self._clock.unix_ms()).reason(alert):
+        if Muter((), stored.silences.values(), config.rules, self._clock.unix_ms()).why_muted(alert):
             return ()
         policy = policies.policy_for(alert, policies.sort_policies(stored.policies))
-        routed = policies.route(policy, alert, config.channels, waited_ms)
+        routed = policies.choose_channels(policy, alert, config.channels, waited_ms)
         repeat_seconds = policies.repeat_seconds(policy)
         for channel in config.channels:
-            if channel.kind.keeps_incidents and now - sending.delivered.get(channel.name, now) >= repeat_seconds:
+            if channel.kind.tracks_incidents and now - sending.delivered.get(channel.name, now) >= repeat_seconds:
                 del sending.delivered[channel.name], sending.due[channel.name]
         waiting = [
             channel
@@ -196,7 +196,7 @@ class QuorumLossNotifier:
         return [
             channel.name
             for channel in waiting
-            if sending.speaker or (channel.kind.keeps_incidents and self._quorum.votes())
+            if sending.speaker or (channel.kind.tracks_incidents and self._quorum.votes())
         ]
 
     async def _send_trigger(self, current: Outage, config: AlertContext, channel: str) -> None:

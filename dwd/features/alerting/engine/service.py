@@ -53,7 +53,7 @@ class AlertSnapshot:
             alert.rule
             for alert in samples
             if alert.severity is Severity.CRITICAL
-            and not policies.route(policies.policy_for(alert, ordered), alert, self.config.channels)
+            and not policies.choose_channels(policies.policy_for(alert, ordered), alert, self.config.channels)
         )
 
 

@@ -97,7 +97,7 @@ class EngineStore:
         self._changing = asyncio.Lock()
 
     @property
-    def last(self) -> EngineState:
+    def last_state(self) -> EngineState:
         """The state that this store most recently read or wrote."""
         return self._stored
 

@@ -23,7 +23,7 @@ BUILT_IN: dict[str, tuple[Rule, ...]] = {
 
 def rule_sections() -> dict[str, tuple[Rule, ...]]:
     sections: dict[str, tuple[Rule, ...]] = {}
-    for added in ALERT_RULES.all():
+    for added in ALERT_RULES.load_all():
         for title, rules in added.items():
             sections[title] = rules + sections.pop(title, ())
     return sections

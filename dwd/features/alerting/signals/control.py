@@ -6,7 +6,7 @@ import zlib
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 
-from dwd.api.admin.operators import alarm_of_operator
+from dwd.api.admin.operators import get_operator_expiry_alarm
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, job_name, stamp_ms
@@ -48,7 +48,7 @@ def operator_gauges(rows: Iterable[OperatorRow], now_ms: int) -> Values:
         recent = now_ms - row.expires_unix_ms < WARN.total_seconds() * 1000
         yield (
             gauges.OPERATOR_OVERDUE,
-            recent and alarm_of_operator(row, now_ms) is not Alarm.NONE,
+            recent and get_operator_expiry_alarm(row, now_ms) is not Alarm.NONE,
             {"operator": row.name},
         )
 

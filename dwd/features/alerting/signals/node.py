@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 
 from dwd.api.admin.context import DeviceReport
-from dwd.api.admin.rpc.device_state import state_of
+from dwd.api.admin.rpc.device_state import describe_device_state
 from dwd.base.errors import NotFound
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, group_kind, hex_id
 from dwd.base.work import Work
@@ -52,7 +52,7 @@ def group_gauges(host: HostView, down: Collection[NodeId], uncounted: int, dead:
 
 def device_gauges(reports: Iterable[DeviceReport]) -> Values:
     for report in reports:
-        state, _ = state_of(report)
+        state, _ = describe_device_state(report)
         for candidate in DEVICE_STATES:
             yield gauges.DEVICE_STATE, state == candidate, {"device": hex_id(report.device), "state": candidate}
 

@@ -40,7 +40,7 @@ class StateWatch:
     idle_seconds = 5.0
 
     def __init__(self, context: FeatureContext, *, waiting_jobs: Collection[str]) -> None:
-        self._context, self._added = context, LEADER_SIGNALS.all()
+        self._context, self._added = context, LEADER_SIGNALS.load_all()
         self._stalls = control.Stalls(waiting_jobs, context.meta, context.clock)
         self._dead_shards = 0
         self._asked_about: object = None

@@ -48,7 +48,7 @@ class BucketChange:
     def differs(self, *keys: str) -> bool:
         return any(getattr(self.wanted, key) != getattr(self.current, key) for key in keys)
 
-    def is_blocked_until_set(self, setting: str) -> bool:
+    def was_blocked(self, setting: str) -> bool:
         """Returns whether a public access block setting is on before the change. New buckets count as fully blocked."""
         return self.is_new or self.current.has_access_block(setting)
 
@@ -142,13 +142,13 @@ class BucketChange:
             (public_policy, "block_public_policy", "restrict_public_buckets"),
             (public_acl, "block_public_acls", "ignore_public_acls"),
         ):
-            if is_public and self.is_blocked_until_set(refuses):
+            if is_public and self.was_blocked(refuses):
                 lifted.add(refuses)
-            if is_public and wanted.has_access_block(disables) and not self.is_blocked_until_set(disables):
+            if is_public and wanted.has_access_block(disables) and not self.was_blocked(disables):
                 added.add(disables)
         has_interim = bool(lifted or added) and wanted.block_public_access is not None
         if has_interim:
-            interim = {*filter(self.is_blocked_until_set, BLOCKS), *added} - lifted
+            interim = {*filter(self.was_blocked, BLOCKS), *added} - lifted
             yield self._make_set_call("block_public_access", block_public_access=sorted(interim))
         order = ("acl", "ownership") if wanted.acl is None else ("ownership", "acl")
         yield from map(self._make_set_call, filter(self.differs, order))

@@ -30,7 +30,9 @@ def check_storage(context: AdminContext, change: BucketChange) -> None:
         raise InvalidField("tier", "a bucket's own tier cannot be removed", hint="name another tier")
     if change.differs(*PLACEMENT) and policy.profile not in {"", AUTO}:
         with attribute_errors_to("profile"):
-            context.regions.objects.blocks.validate(replace(policy, goal=GOAL.of(context.meta.view.topology())))
+            context.regions.objects.blocks.validate(
+                replace(policy, goal=GOAL.effective_value(context.meta.view.topology()))
+            )
     if wanted.named_key and not wanted.encryption:
         raise InvalidField("encryption", "a named key requires encryption", hint="write true, or `named_key: ''`")
     if wanted.object_lock and wanted.versioning != "enabled":
@@ -49,7 +51,7 @@ def check_access(
     An entry may combine a public policy or ACL with a public access block. Exports do if the block was set later.
     """
     warnings = []
-    wanted, is_classic = change.wanted, CLASSIC_BUCKETS.of(context.meta.view.topology())
+    wanted, is_classic = change.wanted, CLASSIC_BUCKETS.effective_value(context.meta.view.topology())
     if wanted.acl is not None and (
         wanted.ownership == Ownership.ENFORCED.value or not (wanted.ownership or is_classic)
     ):
@@ -60,8 +62,8 @@ def check_access(
         ("policy", public_policy, "block_public_policy", "restrict_public_buckets"),
         ("acl", public_acl, "block_public_acls", "ignore_public_acls"),
     ):
-        may_lift = states_block and (wanted.has_access_block(disables) or change.is_blocked_until_set(disables))
-        stays_blocked = wanted.has_access_block(refuses) and change.is_blocked_until_set(refuses) and not may_lift
+        may_lift = states_block and (wanted.has_access_block(disables) or change.was_blocked(disables))
+        stays_blocked = wanted.has_access_block(refuses) and change.was_blocked(refuses) and not may_lift
         if is_public and (stays_blocked or (wanted.block_public_access is None and not is_classic)):
             raise InvalidField(
                 key,

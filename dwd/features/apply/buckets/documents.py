@@ -18,7 +18,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.json_form import to_json
 from dwd.base.validation.media_types import parse_type_pattern
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 from dwd.features.apply.buckets import model
 from dwd.objects.access.acl import Acl, Grant, Group, explicit_acl
 from dwd.objects.access.stored_format import ACL, encode_acl, parse_bucket_rules
@@ -67,7 +67,9 @@ def encode_notifications(entry: model.Bucket) -> bytes:
         for rule in entry.notifications or ()
     ]
     try:
-        return stored_notifications.encode_rules(finish(notifications.read_rules(notifications.rules_document(rules))))
+        return stored_notifications.encode_rules(
+            run_to_completion(notifications.read_rules(notifications.rules_document(rules)))
+        )
     except InvalidArgument as error:
         raise InvalidField("notifications", error.message, hint="see docs/notifications.md") from None
 
@@ -86,7 +88,7 @@ def decode_notifications(document: bytes) -> dict[str, Any]:
 
 
 def _parse_xml(document: bytes, root: str) -> Any:
-    return _convert_element(finish(parse_document(document, root)))
+    return _convert_element(run_to_completion(parse_document(document, root)))
 
 
 def _convert_element(element: Element) -> Any:
@@ -106,14 +108,14 @@ def _convert_element(element: Element) -> Any:
 def _encode_lifecycle(value: Lifecycle) -> bytes:
     if not value.Rules:
         return b""
-    rules = finish(lifecycle.read_lifecycle(value.to_xml().encode()))
+    rules = run_to_completion(lifecycle.read_lifecycle(value.to_xml().encode()))
     small_objects = lifecycle_rules.SmallObjects(value.TransitionDefaultMinimumObjectSize)
     return lifecycle_rules.encode_rules(lifecycle_rules.Rules(rules=rules, small_objects=small_objects))
 
 
 def _decode_lifecycle(document: bytes) -> Lifecycle:
     rules = lifecycle_rules.decode_rules(document)
-    fields = _parse_xml(finish(lifecycle.lifecycle_document(rules)), Lifecycle.root)
+    fields = _parse_xml(run_to_completion(lifecycle.lifecycle_document(rules)), Lifecycle.root)
     return Lifecycle.model_validate({**fields, "TransitionDefaultMinimumObjectSize": rules.small_objects.value})
 
 
@@ -122,7 +124,7 @@ def _encode_lock(lock: model.ObjectLock) -> bytes:
         hint = "write {mode: governance, days: 30}, or {} for no default retention"
         raise InvalidField("object_lock", "a retention needs a mode, and either days or years", hint=hint)
     document = format_object_lock(lock.mode, days=lock.days, years=lock.years)
-    return stored_lock.encode_rule(finish(object_lock.read_rule(document.encode())))
+    return stored_lock.encode_rule(run_to_completion(object_lock.read_rule(document.encode())))
 
 
 def _decode_lock(document: bytes) -> model.ObjectLock:
@@ -137,7 +139,7 @@ def _decode_acl(document: bytes) -> tuple[model.AclGrant, ...]:
             grantee=grant.grantee.value if isinstance(grant.grantee, Group) else grant.grantee,
             permission=grant.permission,
         )
-        for grant in finish(parse_bucket_rules("", "", {ACL: document})).acl
+        for grant in run_to_completion(parse_bucket_rules("", "", {ACL: document})).acl
     )
 
 
@@ -170,18 +172,20 @@ CODECS = {
     "lifecycle": Codec("lifecycle", _encode_lifecycle, _decode_lifecycle),
     "cors": Codec(
         "cors",
-        lambda value: cors.encode_rules(finish(cors.read_rules(value.to_xml().encode()))) if value.CORSRules else b"",
+        lambda value: (
+            cors.encode_rules(run_to_completion(cors.read_rules(value.to_xml().encode()))) if value.CORSRules else b""
+        ),
         lambda stored: Cors(**_parse_xml(cors.rules_document(cors.decode_rules(stored)), Cors.root)),
     ),
     "website": Codec(
         website.KIND,
-        lambda value: to_json(finish(website.read_website(value.to_xml().encode()))),
+        lambda value: to_json(run_to_completion(website.read_website(value.to_xml().encode()))),
         lambda stored: Website(**_parse_xml(website.website_document(website.decode_website(stored)), Website.root)),
     ),
     "tags": Codec(
         "tagging",
         lambda tags: tagging.encode_tags(
-            finish(tagging.read_tags(format_tags(tags).encode(), tagging.BUCKET_TAGS_MAX))
+            run_to_completion(tagging.read_tags(format_tags(tags).encode(), tagging.BUCKET_TAGS_MAX))
         ),
         lambda stored: dict(sorted(tagging.decode_tags(stored).items())),
     ),

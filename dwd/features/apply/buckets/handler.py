@@ -22,7 +22,7 @@ from dwd.base.notifications import KIND as NOTIFICATION
 from dwd.base.policy import AUTO, tier_name
 from dwd.base.replication import REPLICATION, Consistency
 from dwd.base.strong_buckets import strong_unsupported_error
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 from dwd.features.apply.buckets.calls import BucketChange
 from dwd.features.apply.buckets.checks import check_access, check_regions, check_storage
 from dwd.features.apply.buckets.documents import CODECS, build_acl, decode_notifications, encode_notifications
@@ -224,6 +224,6 @@ def _normalize_spellings(wanted: Bucket, given: set[str]) -> dict[str, Any]:
 
 def _list_principals(name: str, entry: Bucket) -> Iterator[Reference]:
     with suppress(InvalidArgument):  # plan_put reports it
-        for statement in finish(read_policy(CODECS["policy"].encode(entry.policy), name)).statements:
+        for statement in run_to_completion(read_policy(CODECS["policy"].encode(entry.policy), name)).statements:
             for user in sorted(statement.principals.users - statement.principals.accounts):
                 yield Reference("policy", "roles" if user.startswith(ROLE) else "users", user.removeprefix(ROLE))

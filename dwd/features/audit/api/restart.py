@@ -9,7 +9,7 @@ from dwd.api.admin.rpc.leaders import stub_of
 from dwd.base.errors import DwError, SafetyRefused, Unavailable
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
 from dwd.base.ids import AUDIT_GROUP, NodeId, hex_id
-from dwd.base.units import first_few
+from dwd.base.units import join_first_few
 from dwd.features.audit.recording.bootstrap import Restart
 from dwd.features.audit.retention.wiring import retention_context
 from dwd.features.context import FeatureContext
@@ -64,13 +64,13 @@ async def _require_lost(context: FeatureContext) -> None:
     if holders := [name for name, answer in names if answer]:
         raise SafetyRefused(
             "audit.replica_left",
-            f"the audit log still has a replica on {first_few(holders)}",
+            f"the audit log still has a replica on {join_first_few(holders)}",
             hint="if it has lost quorum, run `dwctl cluster recover plan`; remove any node whose replica is unusable",
         )
     if silent := [name for name, answer in names if answer is None]:
         raise SafetyRefused(
             "audit.node_silent",
-            f"an audit log replica may remain on {first_few(silent)}, which did not respond",
+            f"an audit log replica may remain on {join_first_few(silent)}, which did not respond",
             hint="start the node, or run `dwctl node remove NAME --force` if it is permanently lost",
         )
 

@@ -172,7 +172,7 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
             yield reply
 
     async def _build_status(self, state: ArchiveState) -> pb.AuditStatus:
-        (head, stale), years = await self._history.head(), self._retention.archive.years()
+        (head, stale), years = await self._history.head(), self._retention.archive.retention_years()
         short = read_space_shortages(self._context.meta, self._context.clock)
         return pb.AuditStatus(
             public_key=(await self._history.reader.public_key()).hex(),

@@ -14,7 +14,7 @@ from dwd.api.admin.remotes import check_authority
 from dwd.base.errors import Unavailable
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome, encode_event
 from dwd.base.formats.audit.records import GENESIS, build_chained_record
-from dwd.base.ids import CONTROL_GROUP, stamp_of
+from dwd.base.ids import CONTROL_GROUP, stamp_from_unix_ms
 from dwd.features.audit.retention.wiring import retention_context
 from dwd.features.audit.siem.core.sinks import (
     OVER_SYSLOG,
@@ -59,7 +59,7 @@ class SiemServicer(siem_pb2_grpc.SiemServicer):
         sink = validate_sink(requested, request.secret)
         check_authority(sink.authority)
         if sink.kind in OVER_SYSLOG and request.secret:
-            await check_identity(request.secret)
+            await check_client_certificate(request.secret)
         old = next((existing for existing in await self._store.all() if existing.name == sink.name), None)
         version = self._context.meta.version(CONTROL_GROUP)
         sink = with_message_size(sink, old, is_given=request.HasField("message_bytes_max"), active_version=version)
@@ -84,7 +84,7 @@ class SiemServicer(siem_pb2_grpc.SiemServicer):
         event = AuditEvent(
             at_ms=now_ms, kind=Kind.SYSTEM, outcome=Outcome.OK, action="siem:Test", user=str(peer_of(context))
         )
-        record = build_chained_record(0, stamp_of(now_ms), self._context.node, GENESIS, encode_event(event))
+        record = build_chained_record(0, stamp_from_unix_ms(now_ms), self._context.node, GENESIS, encode_event(event))
         receipt = await deliver(
             stored.value, self._store.secret(stored), [record], cluster_name(self._context.meta.view)
         )
@@ -95,7 +95,7 @@ class SiemServicer(siem_pb2_grpc.SiemServicer):
         return SinkStore(self._context.meta, self._context.clock, self._context.keyring())
 
 
-async def check_identity(identity: str) -> None:
+async def check_client_certificate(identity: str) -> None:
     try:
         await asyncio.to_thread(client_context, b"", identity)
     except ssl.SSLError:

@@ -28,7 +28,7 @@ class AuditContext:
     clock: Clock
 
     @classmethod
-    def of(
+    def build(
         cls, recorder: Recorder, founder: Bootstrapper, keys: Keys, replicas: Replicas, meta: MetaClient, clock: Clock
     ) -> AuditContext:
         root_signer = RootSigner(replicas, meta=meta, keys=keys, clock=clock)

@@ -13,7 +13,7 @@ from contextlib import suppress
 from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
 from dwd.base.ids import AUDIT_GROUP, NodeId, hex_id
-from dwd.features.audit.recording.core.space import Limit, Shortage, Usage, check_usage, limit_of
+from dwd.features.audit.recording.core.space import Limit, Shortage, Usage, check_usage, choose_cluster_limit
 from dwd.features.audit.retention.settings import QUOTA
 from dwd.meta.client import MetaClient
 from dwd.meta.core.audit.rows import AuditLogSize, audit_log_size
@@ -71,8 +71,10 @@ class Quota:
             return Progress.IDLE
         size, (free, total) = self._measure(), await asyncio.to_thread(self._disk)
         usage = Usage(used=size.used, free=free, total=total)
-        local_limit, reason = check_usage(usage, QUOTA.of(topology)) if total else (Limit.NONE, "")
-        self._limit = max(local_limit, limit_of(list(read_space_shortages(self._meta, self._clock).values())))
+        local_limit, reason = check_usage(usage, QUOTA.effective_value(topology)) if total else (Limit.NONE, "")
+        self._limit = max(
+            local_limit, choose_cluster_limit(list(read_space_shortages(self._meta, self._clock).values()))
+        )
         reported = {record.name: record.value for record in self._records.read_local(self._meta.view)}
         name = hex_id(self._node)
         if local_limit and self._node in size.voters:

@@ -127,7 +127,7 @@ class Recorder:
         recovered = await asyncio.to_thread(self._spool.recover_batches, self._clock.unix_ms())
         self._backlog.adopt(recovered)
         self._on_disk.update(recovered)
-        if await asyncio.to_thread(self._spool.was_running):
+        if await asyncio.to_thread(self._spool.has_crash_marker):
             self.note(make_crash_event(self._clock.unix_ms()))
         else:
             await self._update_marker(self._spool.mark_running)
@@ -334,4 +334,4 @@ class Recorder:
             await asyncio.to_thread(self._spool.write, batch, list(batch.acts))
             batch.saved = written == (batch.count, batch.lost)
         if batch.acts and batch in self._backlog.batches:
-            self._backlog.release(batch)
+            self._backlog.free_memory(batch)

@@ -46,7 +46,7 @@ class Spool:
             began.setdefault(batch.stream, batch.since_ms)
         return sorted(batches, key=lambda batch: (began[batch.stream], batch.stream, batch.number))
 
-    def was_running(self) -> bool:
+    def has_crash_marker(self) -> bool:
         """Returns whether the last daemon ended without `mark_stopped`."""
         return self._directory.has(_RUNNING)
 

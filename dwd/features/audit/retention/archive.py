@@ -104,16 +104,16 @@ class Archive:
         """Returns whether a legal hold or the bucket's data class keeps the object beyond its retention."""
         return entry.lock.hold or self._meta.view.classification(entry.bucket).has_retention_or_hold
 
-    def years(self) -> int:
+    def retention_years(self) -> int:
         """Returns the retention period in years. Lowering the setting outside the API does not shorten the period."""
-        return max(self.state().years, RETENTION_YEARS.of(self._meta.view.topology()))
+        return max(self.state().years, RETENTION_YEARS.effective_value(self._meta.view.topology()))
 
     async def open(self) -> Kept[ArchiveState]:
         """Creates the bucket if needed, applies the retention setting, and returns the current state."""
         record = await self._records.find(_NAME)
         old = record.value if record else ArchiveState()
         bucket = old.bucket or f"{BUCKET_PREFIX}{self._meta.random_id():016x}"
-        new = replace(old, bucket=bucket, years=max(old.years, self.years()))
+        new = replace(old, bucket=bucket, years=max(old.years, self.retention_years()))
         if record is None or new != old:
             record = await self._change(record, replace(new, relock_after="" if old.bucket else None))
         if (row := self._meta.view.bucket(bucket)) is None or not row.object_lock:
@@ -149,7 +149,7 @@ class Archive:
     async def set_hold(self, reason: str) -> ArchiveState:
         """Records a legal hold on all present and future archive objects, or releases the hold if `reason` is empty.
 
-        `relock` later applies the change to the existing objects.
+        `update_locks` later applies the change to the existing objects.
         """
 
         def apply_hold(old: ArchiveState | None) -> ArchiveState:
@@ -166,7 +166,8 @@ class Archive:
         key, body, headers = await self._make_tagged_key(stem, suffix), GivenBody(content), ObjectHeaders(lock=lock)
         entry = await self._objects.put(TRANSFER, state.bucket, key, body, headers=headers, deadline=self._deadline())
         now = (await self.open()).value
-        if (now.years, now.hold) != (state.years, state.hold):  # `relock` may have passed this key before it was there
+        # `update_locks` may have passed this key before it was there.
+        if (now.years, now.hold) != (state.years, state.hold):
             await self._lock(replace(entry, lock=lock), now)
         return entry
 
@@ -195,7 +196,7 @@ class Archive:
         async with aclosing(opened.chunks()) as chunks:
             return b"".join([bytes(chunk) async for chunk in chunks])
 
-    async def relock(self, count: int) -> None:
+    async def update_locks(self, count: int) -> None:
         """Applies the current retention and legal hold to the next `count` objects."""
         record = await self.open()
         state, after = record.value, None

@@ -63,16 +63,16 @@ class Archiver:
         if not self._reader.leads() or self._stores_nothing():
             return Progress.IDLE
         head, state = await self._reader.head(), self._archive.state()
-        if state.bucket and (state.relock_after is not None or state.years < self._archive.years()):
-            await self._archive.relock(RELOCKS_A_TURN)
+        if state.bucket and (state.relock_after is not None or state.years < self._archive.retention_years()):
+            await self._archive.update_locks(RELOCKS_A_TURN)
         elif state.bucket and self._reconciler.is_due(state):
-            await self._reconciler.step()
+            await self._reconciler.compare_next_segment()
         elif await self._is_due(head, state.sealed):
             await self.archive_segment(head.rooted)
         elif root := await self._find_trimmable_root(head, state.sealed):
             await self._verify_archived(root)
             await self._reader.trim(root.number)
-        elif not (state.bucket and await self._expiry.step(head)):
+        elif not (state.bucket and await self._expiry.delete_next_expired(head)):
             return Progress.IDLE
         return Progress.BUSY
 
@@ -82,7 +82,7 @@ class Archiver:
         Returns the sequence number of the last archived record.
         """
         while self._reconciler.is_due(state := (await self._archive.open()).value):
-            await self._reconciler.step()
+            await self._reconciler.compare_next_segment()
         if state.sealed >= through:
             return state.sealed
         records = await self._read_segment_records(state.sealed + 1, through)
@@ -107,7 +107,9 @@ class Archiver:
         if not head.first <= sealed + 1 <= head.rooted:
             return False
         (oldest,) = await self._reader.read(sealed + 1, 1)
-        return stamp_ms(oldest.stamp) + 1000 * SEAL_AFTER.of(self._view.topology()) <= self._clock.unix_ms()
+        return (
+            stamp_ms(oldest.stamp) + 1000 * SEAL_AFTER.effective_value(self._view.topology()) <= self._clock.unix_ms()
+        )
 
     async def _read_segment_records(self, first: int, through: int) -> list[Record]:
         records, size = [], 0
@@ -125,7 +127,7 @@ class Archiver:
         root = await self._reader.root_of(head.first) if head.first <= sealed else None
         if root is None or root.last > sealed:
             return None
-        if stamp_ms(root.stamp) + 1000 * HOT_PERIOD.of(self._view.topology()) > self._clock.unix_ms():
+        if stamp_ms(root.stamp) + 1000 * HOT_PERIOD.effective_value(self._view.topology()) > self._clock.unix_ms():
             return None
         needed = await self._needed_from() if self._needed_from else None
         return root if needed is None or root.last < needed else None
@@ -160,7 +162,7 @@ class Expiry:
         self._archive, self._reader, self._audit, self._clock = archive, reader, audit, clock
         self._due_ms = 0
 
-    async def step(self, head: Head) -> bool:
+    async def delete_next_expired(self, head: Head) -> bool:
         """Deletes at most one expired segment, and returns whether it did."""
         if self._clock.unix_ms() < self._due_ms:
             return False
@@ -186,7 +188,7 @@ class Expiry:
         return False
 
     def _has_expired(self, segment: segments.Segment, state: ArchiveState) -> bool:
-        entry, years = segment.entry, max(state.years, self._archive.years())
+        entry, years = segment.entry, max(state.years, self._archive.retention_years())
         until_ms = max(entry.lock.until_unix_ms, entry.modified_unix_ms + 1000 * years_to_seconds(years))
         return until_ms <= self._clock.unix_ms()
 
@@ -229,7 +231,7 @@ class Reconciler:
     def is_due(self, state: ArchiveState) -> bool:
         return state.recoveries < self._recoveries()
 
-    async def step(self) -> None:
+    async def compare_next_segment(self) -> None:
         """Compares one segment with the log. Starts the new folder after the last segment or at a difference."""
         recoveries, record = self._recoveries(), await self._archive.open()
         if record.value.recoveries >= recoveries:

@@ -98,7 +98,7 @@ async def export_signed(
 
 def _interleave_roots(page: Sequence[Record], roots: dict[int, Root]) -> Iterator[str]:
     for record in page:
-        yield lines.record_line(record)
+        yield lines.format_record_line(record)
         if record.sequence in roots:
             yield lines.root_line(roots[record.sequence])
 

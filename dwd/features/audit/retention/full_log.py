@@ -54,7 +54,10 @@ class FullLog:
             first = min(first, oldest.first) if oldest else first
         unexplained = first > 1 and first - 1 > (await self._archive.fetch_state()).expired
         root = await self.reader.root_of(first - 1) if unexplained else None
-        if root and stamp_ms(root.stamp) + 1000 * years_to_seconds(self._archive.years()) > self._clock.unix_ms():
+        if (
+            root
+            and stamp_ms(root.stamp) + 1000 * years_to_seconds(self._archive.retention_years()) > self._clock.unix_ms()
+        ):
             raise _make_missing_error(first - 1)
         return first
 
@@ -108,12 +111,12 @@ class FullLog:
         else:
             first = max(oldest, cursor)
             last = min(trimmed, first + WINDOW_RECORDS)
-        fitting = [segment async for segment in self._list_segments(first, last) if segment.may_answer(query)]
+        fitting = [segment async for segment in self._list_segments(first, last) if segment.overlaps_period(query)]
         matches: list[Record] = []
         if fitting:
             segment = fitting[-1] if query.newest_first else fitting[0]
             first, last = max(first, segment.first), min(last, segment.last)
-            tested = ((record, query.selects(record.act)) for record in await self._read_segment(segment, first, last))
+            tested = ((record, query.matches(record.act)) for record in await self._read_segment(segment, first, last))
             matches = [record for record, selected in await run_in_steps(collect(tested, PIECE_RECORDS)) if selected]
         if query.newest_first:
             matches.reverse()

@@ -47,7 +47,7 @@ class Segment:
     latest_ms: int
     entry: ObjectInfo
 
-    def may_answer(self, query: Query) -> bool:
+    def overlaps_period(self, query: Query) -> bool:
         return self.latest_ms >= query.since_ms and not 0 < query.until_ms <= self.earliest_ms
 
 

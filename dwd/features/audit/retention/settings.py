@@ -5,7 +5,7 @@ from __future__ import annotations
 from dwd.base.settings.declaration import Setting, Values
 from dwd.base.settings.kinds import Duration, OrWord, Size, Whole
 from dwd.base.units import DAY_SECONDS, MIB, TIB
-from dwd.base.validation.fields import Refusal, TextField, declare
+from dwd.base.validation.fields import Refusal, TextField, register_field
 from dwd.base.validation.names import NAME_CHARACTERS_MAX
 from dwd.base.validation.rules import length_rule, pattern_rule
 
@@ -57,7 +57,7 @@ QUOTA: Setting[int | None] = Setting(
     ),
 )
 SETTINGS = (HOT_PERIOD, QUOTA, RETENTION_YEARS, SEAL_AFTER)
-ANCHOR_NAME = declare(
+ANCHOR_NAME = register_field(
     TextField(
         name="audit.anchor",
         about="The name of an audit log anchor.",

@@ -78,7 +78,7 @@ def retention_context(context: FeatureContext) -> RetentionContext:
         """
         if context.meta.version(CONTROL_GROUP) >= RENEWAL_VERSION:
             return None
-        oldest_needed = await lazy.load("dwd.features.audit.siem.store:oldest_needed")
+        oldest_needed = await lazy.load("dwd.features.audit.siem.store:find_oldest_unsent_record")
         return cast("int | None", await oldest_needed(context.meta, context.clock))
 
     return RetentionContext(
@@ -101,7 +101,9 @@ def check_retention(context: FeatureContext, proposal: Proposal) -> None:
     """Rejects a settings change that shortens the audit log's retention, including a reset to the default."""
     if RETENTION_YEARS.name not in proposal.edits:
         return
-    if Values(proposal.after, CLUSTER)[RETENTION_YEARS] < (years := retention_context(context).archive.years()):
+    if Values(proposal.after, CLUSTER)[RETENTION_YEARS] < (
+        years := retention_context(context).archive.retention_years()
+    ):
         raise SafetyRefused(
             "settings.retention_shortened",
             f"the audit log retention is {years} years and cannot be shortened",

@@ -30,7 +30,7 @@ from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.view import ControlView
 from dwd.net.http.egress import DIAL_SECONDS, EgressPolicy, connect_permitted, describe_http_failure, posted
 from dwd.net.http.http import acknowledged_bytes
-from dwd.net.http.tls import load_pair, new_client_context
+from dwd.net.http.tls import load_chain_and_key, new_client_context
 
 SEND_SECONDS = 15.0
 ANSWER_BYTES_MAX = 256 * KIB
@@ -97,7 +97,7 @@ def client_context(authority: bytes, identity: str) -> ssl.SSLContext:
     """
     context = new_client_context(authority)
     if identity:
-        load_pair(context, identity.encode(), identity.encode())
+        load_chain_and_key(context, identity.encode(), identity.encode())
     return context
 
 

@@ -116,7 +116,7 @@ class SiemExporter:
         if route.cursor != route.kept.value.cursor and self._clock.monotonic() >= route.saved + SAVE_SECONDS:
             route.saved = self._clock.monotonic()
             with suppress(DwError):  # sending goes on without control, and a later round saves the cursor
-                await self._store.advance(route.kept, route.cursor)
+                await self._store.save_cursor(route.kept, route.cursor)
 
     async def _send_batch(self, route: _Route) -> bool:
         """Sends one batch. Returns whether there may be more."""

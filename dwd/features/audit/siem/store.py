@@ -56,7 +56,7 @@ class SinkStore:
         await self._records.put(sink.name, sink, expected=None if replacing else ABSENT, secret=secret.encode())
         return sink
 
-    async def advance(self, kept: Kept[Sink], cursor: Cursor) -> None:
+    async def save_cursor(self, kept: Kept[Sink], cursor: Cursor) -> None:
         """Saves the sink's cursor. Raises Conflict if the sink was changed or removed meanwhile."""
         await self._records.put(kept.name, replace(kept.value, cursor=cursor), expected=kept.revision)
 
@@ -66,6 +66,6 @@ class SinkStore:
         await self._records.remove(name)
 
 
-async def oldest_needed(meta: MetaClient, clock: Clock) -> int | None:
+async def find_oldest_unsent_record(meta: MetaClient, clock: Clock) -> int | None:
     """Returns the sequence number of the first record that some sink still needs, or None without sinks."""
     return min((sink.cursor.next for sink in await SinkStore(meta, clock).all()), default=None)

@@ -12,7 +12,7 @@ from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.ids import job_name, stamp_ms
 from dwd.features.backup.capture.policies import require_policy
 from dwd.features.backup.catalogue.entries import Run, gaps, repos, runs
-from dwd.features.backup.catalogue.lookup import open_named, require_repo
+from dwd.features.backup.catalogue.lookup import open_named_repo, require_repo
 from dwd.features.backup.context import dr_context
 from dwd.features.backup.maintenance import registry
 from dwd.features.backup.maintenance.legal_holds import read_legal_hold, set_legal_hold
@@ -61,7 +61,7 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
 
     async def ShowRepository(self, request: pb.ShowRepositoryRequest, context: Context) -> pb.RepositoryInfo:
         try:
-            repository = await open_named(self._dr, request.name)
+            repository = await open_named_repo(self._dr, request.name)
         except DwError as error:
             info = await self._describe_repository(request.name)
             info.alarms.append(f"cannot open {request.name}: {error.message}")
@@ -74,7 +74,7 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
         return pb.RemoveRepositoryReply()
 
     async def ChangeRecipients(self, request: pb.ChangeRecipientsRequest, context: Context) -> pb.RepositoryInfo:
-        repository = await open_named(self._dr, request.name, writable=True)
+        repository = await open_named_repo(self._dr, request.name, writable=True)
         for recipient in (*request.add, *request.add_escrows):
             await repository.add_recipient(recipient, escrow=recipient in request.add_escrows)
             _log.info("recipient added", repo=request.name, recipient=recipient, by=str(peer_of(context)))
@@ -89,7 +89,7 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
         return await self._describe_repository(request.name)
 
     async def ListBackups(self, request: pb.ListBackupsRequest, context: Context) -> pb.ListBackupsReply:
-        repository = await open_named(self._dr, request.name)
+        repository = await open_named_repo(self._dr, request.name)
         runs_by_backup = {record.value.backup: record.value async for record in runs(self._dr, request.name).each()}
         reader, reply = Reader(repository), pb.ListBackupsReply()
         if request.backup:
@@ -102,7 +102,7 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
             if request.policy and not (manifests or chain.damage):
                 await require_policy(self._dr, request.policy)
             reply.damage.extend(error.message for error in chain.damage[:LISTED_MAX])
-            await self._add_spans(reply, request, await reader.windows(request.policy))
+            await self._add_spans(reply, request, await reader.list_restore_windows(request.policy))
         for manifest in manifests:
             reply.backups.append(
                 _describe_backup(

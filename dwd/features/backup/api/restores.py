@@ -10,7 +10,7 @@ import grpc
 from dwd.base.ids import job_name, parse_job_name, stamp_ms
 from dwd.features.backup.context import dr_context
 from dwd.features.backup.restore.core.spec import format_stamp_time
-from dwd.features.backup.restore.history import record_of
+from dwd.features.backup.restore.history import read_restore_record
 from dwd.features.context import FeatureContext
 from dwd.pb.admin.v1 import restores_pb2 as pb
 from dwd.pb.admin.v1 import restores_pb2_grpc
@@ -23,7 +23,7 @@ class RestoresServicer(restores_pb2_grpc.RestoresServicer):
         self._dr = dr_context(context)
 
     async def GetRestore(self, request: pb.GetRestoreRequest, context: Context) -> pb.RestoreInfo:
-        record = await record_of(self._dr, parse_job_name(request.job))
+        record = await read_restore_record(self._dr, parse_job_name(request.job))
         proof = record.proof if record.ended_unix_ms else None
         return pb.RestoreInfo(
             job=job_name(record.job),

@@ -26,13 +26,13 @@ from dwd.features.backup.capture.policy_cursors import (
     PolicyCursor,
     control_digest,
     end_archive,
-    is_current,
-    is_outdated,
+    is_source_current,
+    is_source_outdated,
     live_runs,
     policy_cursors,
     read_cursor_hold,
+    shards_by_stream,
     shards_of,
-    streams_of,
     summarize_loss,
     update_cursor,
 )
@@ -40,16 +40,16 @@ from dwd.features.backup.capture.scope_watcher import ScopeWatcher
 from dwd.features.backup.capture.target_faults import is_blocked, start_prune
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import Policy, policies
-from dwd.features.backup.catalogue.lookup import open_named
+from dwd.features.backup.catalogue.lookup import open_named_repo
 from dwd.features.backup.catalogue.withdrawal import finish_pending_prune
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import SavedChange
 from dwd.features.backup.core.saved_control import SavedControl
-from dwd.features.backup.repository.chain import mark_end
-from dwd.features.backup.repository.core.segments import Segment, hold_folder
+from dwd.features.backup.repository.chain import write_end_marker
+from dwd.features.backup.repository.core.segments import Segment, archive_folder_path
 from dwd.features.backup.repository.core.values import ArchiveEnd
 from dwd.features.backup.repository.repository import Repository
-from dwd.features.backup.repository.targets.port import is_full
+from dwd.features.backup.repository.targets.port import is_target_full
 from dwd.features.backup.repository.writer import Writer, open_writer
 from dwd.features.backup.schedules import schedules
 from dwd.meta.core.control.state import Part
@@ -131,7 +131,7 @@ class Archiver:
                 await self._start_run(state, name)
         except DwError as error:
             failure, state.not_before = error.message, self._dr.deadline(RETRY_SECONDS)
-            full = is_full(error)
+            full = is_target_full(error)
             blocked = is_blocked(error) or (track.archiver_blocked and error.code == "backup.pruning")
         if (failure, blocked) != (track.trouble, track.archiver_blocked):
             if failure:
@@ -149,7 +149,10 @@ class Archiver:
         if state.shipper is None or state.shipper.serves != (policy, track.archive):
             state.shipper, state.next_run = Shipper(self._dr, name, policy, track), 0.0
         last_backup = track.last.cut if track.last else Stamp(0)
-        while await state.shipper.ship(last_backup, track.wanted) and self._known[1].get(name) == (policy, track):
+        while await state.shipper.archive_changes(last_backup, track.wanted) and self._known[1].get(name) == (
+            policy,
+            track,
+        ):
             pass
 
     async def _start_automatic_run(self, state: _PolicyTask, name: str, track: PolicyCursor) -> None:
@@ -157,7 +160,7 @@ class Archiver:
 
         Also starts a backup if the policy has no schedule and its last backup is old.
         """
-        dr, outdated = self._dr, is_outdated(self._dr, track.source)
+        dr, outdated = self._dr, is_source_outdated(self._dr, track.source)
         is_old = track.last is not None and stamp_ms(track.last.cut) + UNSCHEDULED_MS < dr.clock.unix_ms()
         due = outdated or (is_old and track.source.shard_map_epoch == ANY_MAP)
         if not due or dr.clock.monotonic() < state.next_automatic_run or live_runs(dr, name):
@@ -201,7 +204,7 @@ class Shipper:
         self._shipped: tuple[Stamp, SavedControl] | None = None
         self._marked: ArchiveEnd | None = None
 
-    async def ship(self, last_backup: Stamp, wanted: int = 0) -> bool:
+    async def archive_changes(self, last_backup: Stamp, wanted: int = 0) -> bool:
         """Archives pending changes if that is due, and returns whether a backlog remains.
 
         If the archive cannot continue, for example because the changelog was lost, it is ended with a recorded gap.
@@ -209,7 +212,7 @@ class Shipper:
         await self._watcher.look()
         self._hold, rows = await read_cursor_hold(self._dr, self._track)
         since = min((row.since for row in rows.values()), default=last_backup)
-        if not is_current(self._dr, self._policy, self._track.source):
+        if not is_source_current(self._dr, self._policy, self._track.source):
             reason = "the repository, scope or shard map changed"
         elif not self._hold.is_intact(rows):
             reason = "pending changes exceeded the policy's --hold-bytes"
@@ -240,7 +243,7 @@ class Shipper:
         shipped, self._shipped = self._shipped, None  # after a failure nobody knows which shards have got how far
         async with repo_lock.repo_lease(dr, repo, f"{self._name}@{dr.node}") as lease:
             if self._opened is None or self._opened[0] != lease.generation or shipped is None:
-                self._opened = (lease.generation, await open_named(dr, repo))
+                self._opened = (lease.generation, await open_named_repo(dr, repo))
             await finish_pending_prune(dr, repo, self._opened[1])
             writer = await open_writer(self._opened[1], dr.cluster, refresh=False)
             cut = await self._hold.take_watermark()
@@ -251,15 +254,15 @@ class Shipper:
             control = self._watcher.control
             digest = record.value.control
             if shipped != (last_backup, control):
-                await writer.ship_control(self._name, self._track.archive, cut, saved := to_json(control))
+                await writer.archive_control_state(self._name, self._track.archive, cut, saved := to_json(control))
                 digest = control_digest(saved)
             reached: dict[GroupId, Stamp] = {}
-            for stream, shards in streams_of(self._track.source, self._hold.shards).items():
+            for stream, shards in shards_by_stream(self._track.source, self._hold.shards).items():
                 since = max(rows[shard].since for shard in shards)  # a trim may have reached only some of them
                 reached |= dict.fromkeys(shards, await self._ship_stream(lease, writer, stream, shards, since, cut))
             end = ArchiveEnd(hold=self._track.archive, stamp=min(reached.values()))
-            lease.shipped[hold_folder(self._name, end.hold)] = end.stamp
-            await mark_end(writer.repository, self._name, end, self._marked)
+            lease.shipped[archive_folder_path(self._name, end.hold)] = end.stamp
+            await write_end_marker(writer.repository, self._name, end, self._marked)
             self._marked = end
         for through in set(reached.values()):
             shards = tuple(shard for shard, stamp in reached.items() if stamp == through)
@@ -299,7 +302,9 @@ class Shipper:
         segment = Segment(
             policy=self._name, hold=self._track.archive, shard=stream, after=since, last=reached, watermark=reached
         )
-        await writer.ship(segment, changes, partial(repo_lock.protect_segment, self._dr, self._policy.repo, lease))
+        await writer.write_segment(
+            segment, changes, partial(repo_lock.protect_segment, self._dr, self._policy.repo, lease)
+        )
         if loss:
             await update_cursor(self._dr, self._name, segment.hold, lambda old: replace(old, loss=old.loss or loss))
         return reached

@@ -15,7 +15,7 @@ import structlog
 
 from dwd.base.blocks import BundleMember, StoredBlock
 from dwd.base.errors import Corrupt, NotFound, Unavailable
-from dwd.features.backup.capture.holds import history_lost
+from dwd.features.backup.capture.holds import history_lost_error
 from dwd.features.backup.capture.pace import Pace
 from dwd.features.backup.capture.scope_watcher import ScopeWatcher
 from dwd.features.backup.context import DrContext
@@ -96,7 +96,7 @@ class Copier:
             try:
                 page = await self._dr.meta.read(query, deadline=self._dr.deadline())
             except NotFound as error:
-                raise history_lost(f"the changelog no longer retains {image.bucket}/{image.key}") from error
+                raise history_lost_error(f"the changelog no longer retains {image.bucket}/{image.key}") from error
             if not page.blocks:
                 return [None]
             blocks += await self._copy(page.blocks)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dwd.base.errors import Unavailable
 from dwd.base.ids import CONTROL_GROUP, GroupId
-from dwd.features.backup.capture.holds import hold_origin
+from dwd.features.backup.capture.holds import parse_hold_name
 from dwd.features.backup.capture.policy_cursors import TRACK_KIND, policy_cursors
 from dwd.features.backup.catalogue.entries import policies
 from dwd.features.backup.context import DrContext
@@ -76,7 +76,7 @@ async def _is_archived(dr: DrContext, hold: HoldRow) -> bool:
 
     A policy that is no longer continuous can resume its archive until its next run.
     """
-    name, _ = hold_origin(hold.hold)
+    name, _ = parse_hold_name(hold.hold)
     if (policy := await policies(dr).find(name)) is None:
         return False
     return policy.value.continuous or bool((track := await policy_cursors(dr).find(name)) and track.value.archive)

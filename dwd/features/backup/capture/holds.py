@@ -38,13 +38,13 @@ def hold_name(policy: str, job: JobId) -> str:
     return f"{policy}/{job}"
 
 
-def hold_origin(hold: str) -> tuple[str, JobId]:
+def parse_hold_name(hold: str) -> tuple[str, JobId]:
     """Returns the policy and the job in the name of a hold."""
     policy, _, job = hold.partition("/")
     return policy, JobId(int(job))
 
 
-def history_lost(reason: str) -> Conflict:
+def history_lost_error(reason: str) -> Conflict:
     """Builds the error for a lost changelog, which only a new backup resolves."""
     return Conflict(
         HISTORY_LOST, reason, hint="run the backup again; if the error persists, increase the policy's --hold-bytes"
@@ -143,7 +143,7 @@ class Hold:
             if error.code == "meta.foreign_blocks":
                 rows = await self.rows()
                 if not self.is_intact(rows) or any(row.since > query.after for row in rows.values()):
-                    raise history_lost(f"changelog hold {self.name} no longer retains all changes") from error
+                    raise history_lost_error(f"changelog hold {self.name} no longer retains all changes") from error
             raise
 
 

@@ -43,7 +43,7 @@ class Pace:
             seen = self._count_activity()
             self.gentle = seen - self._seen >= BUSY_A_SECOND * (now - self._looked_at)
             self._seen, self._looked_at = seen, now
-        await asyncio.sleep(self._pacer.pause_after(now - self._rested_at) if self.gentle else 0)
+        await asyncio.sleep(self._pacer.compute_pause(now - self._rested_at) if self.gentle else 0)
         while self._tokens is not None and (pause := self._tokens.take(size)):  # noqa: ASYNC110 - waits for time
             await asyncio.sleep(pause)
         self._rested_at = self._dr.clock.monotonic()

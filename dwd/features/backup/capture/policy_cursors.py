@@ -10,7 +10,7 @@ import structlog
 
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, Stamp
-from dwd.features.backup.capture.holds import Hold, hold_origin
+from dwd.features.backup.capture.holds import Hold, parse_hold_name
 from dwd.features.backup.catalogue.entries import Gap, Policy, Run, gaps
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import UNSAVED_NAMES_MAX, SavedVersion, Scope
@@ -134,17 +134,17 @@ def is_recovered_since_base(dr: DrContext, track: PolicyCursor) -> bool:
         return False
     if track.source.recoveries is not None:
         return track.source.recoveries < len(_list_recoveries(dr))
-    base = dr.meta.view.job(hold_origin(track.hold)[1]) if track.hold else None
+    base = dr.meta.view.job(parse_hold_name(track.hold)[1]) if track.hold else None
     return any(base is None or base.created < stamp for stamp in _list_recoveries(dr))
 
 
-def is_current(dr: DrContext, policy: Policy, source: Source) -> bool:
+def is_source_current(dr: DrContext, policy: Policy, source: Source) -> bool:
     """Returns whether `source` still matches the policy and the shard map, so that its changelog hold stays usable."""
     same = (source.repo, source.scope) == (policy.repo, policy.scope)
     return same and source.shard_map_epoch in {ANY_MAP, _get_shard_map_epoch(dr)}
 
 
-def is_outdated(dr: DrContext, source: Source) -> bool:
+def is_source_outdated(dr: DrContext, source: Source) -> bool:
     """Returns whether `source` is tied to one shard map although the cluster version no longer requires that.
 
     A shard split would invalidate such a source, whereas a new base backup would survive splits.
@@ -156,7 +156,7 @@ def _get_shard_map_epoch(dr: DrContext) -> int:
     return dr.meta.view.topology().shard_map.epoch
 
 
-def streams_of(source: Source, shards: tuple[GroupId, ...]) -> dict[int, tuple[GroupId, ...]]:
+def shards_by_stream(source: Source, shards: tuple[GroupId, ...]) -> dict[int, tuple[GroupId, ...]]:
     """Maps each change stream of the source's archive to the shards whose changes it contains."""
     return {ALL_SHARDS: shards} if source.shard_map_epoch == ANY_MAP else {shard: (shard,) for shard in shards}
 

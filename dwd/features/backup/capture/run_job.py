@@ -18,9 +18,9 @@ from dwd.base.errors import Busy, Conflict, Corrupt, DwError, InvalidArgument, V
 from dwd.base.ids import JobId, job_name
 from dwd.base.json_form import from_json, to_json
 from dwd.base.replication import Consistency
-from dwd.base.units import counted, first_few, format_bytes
+from dwd.base.units import counted, format_bytes, join_first_few
 from dwd.features.backup.capture.flush import force_flush
-from dwd.features.backup.capture.holds import Hold, history_lost, hold_name
+from dwd.features.backup.capture.holds import Hold, history_lost_error, hold_name
 from dwd.features.backup.capture.pace import Pace
 from dwd.features.backup.capture.policies import require_policy
 from dwd.features.backup.capture.policy_cursors import (
@@ -29,9 +29,9 @@ from dwd.features.backup.capture.policy_cursors import (
     PolicyCursor,
     control_digest,
     end_archive,
-    is_current,
-    is_outdated,
     is_recovered_since_base,
+    is_source_current,
+    is_source_outdated,
     live_runs,
     policy_cursors,
     shards_of,
@@ -42,15 +42,15 @@ from dwd.features.backup.capture.target_faults import is_blocked, start_prune
 from dwd.features.backup.capture.tree_builder import Cursor, TreeBuilder
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import Policy, Run, read_manifest_digests, runs
-from dwd.features.backup.catalogue.lookup import open_named
+from dwd.features.backup.catalogue.lookup import open_named_repo
 from dwd.features.backup.catalogue.withdrawal import finish_pending_prune
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.repository.archive import archive_ends, find_archive_end
-from dwd.features.backup.repository.chain import read_link
+from dwd.features.backup.repository.chain import read_manifest_or_stub
 from dwd.features.backup.repository.core import values
 from dwd.features.backup.repository.core.rows import decode_row
 from dwd.features.backup.repository.repository import Repository
-from dwd.features.backup.repository.targets.port import is_full
+from dwd.features.backup.repository.targets.port import is_target_full
 from dwd.features.backup.repository.writer import Writer, open_writer
 from dwd.meta.core.shard.changelog.commands import HISTORY_LOST, ReleaseHold, SetHold, TrimHistory
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
@@ -115,12 +115,12 @@ class RunKind:
         if track.last is not None and track.last.job == job.id:
             return None
         await repo_lock.acquire_shared(dr, policy.repo, job)
-        repository = await open_named(dr, policy.repo)
+        repository = await open_named_repo(dr, policy.repo)
         await finish_pending_prune(dr, policy.repo, repository)
         writer = await open_writer(repository, dr.cluster)
         await repository.reserve_space()
         cursor = from_json(Cursor, job.cursor) if job.cursor else None
-        if cursor is None or not is_current(dr, policy, cursor.source):
+        if cursor is None or not is_source_current(dr, policy, cursor.source):
             cursor = await self._start_incremental(job, policy, track, writer.repository) or await self._start_base(
                 job, policy, None
             )
@@ -145,7 +145,7 @@ class RunKind:
         track = await self._cursors.update(
             name, lambda old: replace(old or PolicyCursor(), blocked=error.message), fence=job.fence
         )
-        if not is_full(error):
+        if not is_target_full(error):
             return
         await job.report(blocker=error.message, flush=True)  # saves the cursor whose files the prune will spare
         cursor = from_json(Cursor, job.cursor) if job.cursor else None
@@ -165,7 +165,7 @@ class RunKind:
             raise Conflict(
                 "backup.policy_removed", "the policy was removed during the backup", hint="see `dwctl backup list`"
             )
-        manifest = await _read_last_manifest(await open_named(self._dr, record.value.source.repo), record.value)
+        manifest = await _read_last_manifest(await open_named_repo(self._dr, record.value.source.repo), record.value)
         if manifest is None:
             raise Corrupt(
                 "backup.not_kept", "the manifest is missing from the target", hint="run `dwctl backup verify`"
@@ -199,7 +199,7 @@ class RunKind:
                 if view.replication(name).consistency is Consistency.STRONG:
                     strong.append(name)
         return (
-            f" It excludes strongly consistent writes to {first_few(strong)} that had not reached this region."
+            f" It excludes strongly consistent writes to {join_first_few(strong)} that had not reached this region."
             if strong
             else ""
         )
@@ -216,7 +216,7 @@ class RunKind:
         """Returns the initial cursor of an incremental backup, or None if a base backup is needed."""
         if job.arguments.get("full") == "true" or track.loss:
             return None
-        if not is_current(self._dr, policy, track.source) or is_outdated(self._dr, track.source):
+        if not is_source_current(self._dr, policy, track.source) or is_source_outdated(self._dr, track.source):
             return None
         if (previous := await _read_last_manifest(repository, track)) is None:
             return None
@@ -260,8 +260,8 @@ class RunKind:
         cursor, control = await builder.build()
         if (record := await self._cursors.find(name)) and not record.value.blocked:  # repacking needs room first
             cursor = await builder.repack()
-        if not is_current(dr, policy, cursor.source):
-            raise history_lost("the shard map changed")
+        if not is_source_current(dr, policy, cursor.source):
+            raise history_lost_error("the shard map changed")
         if not cursor.archive:
             await self._stop_old_archive(job, policy, cursor)
         manifest = await writer.commit(
@@ -278,7 +278,7 @@ class RunKind:
         )
         run = Run(
             backup=manifest.number,
-            digest=bytes.fromhex((await read_link(writer.repository, manifest.path))[1]),
+            digest=bytes.fromhex((await read_manifest_or_stub(writer.repository, manifest.path))[1]),
             policy=name,
             cut=cursor.cut,
             job=job.id,
@@ -322,7 +322,7 @@ class RunKind:
         record = await self._cursors.find(name)
         if record is None or not (track := record.value).archive:
             return
-        if policy.continuous and is_current(self._dr, policy, track.source):
+        if policy.continuous and is_source_current(self._dr, policy, track.source):
             reached = await force_flush(self._dr, name, track, cursor.cut)
             if reached < cursor.cut:
                 await end_archive(
@@ -348,7 +348,7 @@ async def _read_last_manifest(repository: Repository, track: PolicyCursor) -> va
     if track.last is None:
         return None
     try:
-        link, digest = await read_link(repository, values.numbered_path("manifests", track.last.backup))
+        link, digest = await read_manifest_or_stub(repository, values.numbered_path("manifests", track.last.backup))
     except Corrupt:
         return None
     return link if isinstance(link, values.Manifest) and digest == track.last.digest.hex() else None

@@ -10,9 +10,9 @@ from itertools import chain
 
 from dwd.base.errors import Corrupt, NotFound, VersionRefused
 from dwd.features.backup.capture.deleted_buckets import deleted_keys
-from dwd.features.backup.capture.holds import history_lost
+from dwd.features.backup.capture.holds import history_lost_error
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.control import save_control, save_records
+from dwd.features.backup.control import snapshot_control, snapshot_records
 from dwd.features.backup.core.saved import Scope
 from dwd.features.backup.core.saved_control import SavedControl
 from dwd.meta.core.control.rows import BucketRow, NamedKeyRow, Standing
@@ -53,13 +53,13 @@ class ScopeWatcher:
         records_revision = meta.view.revision({Part.RECORDS})
         if revision == self.revision:
             if records_revision != self._records_revision and not self._scope.bucket:  # most records are not saved
-                records = await save_records(self._dr)
+                records = await snapshot_records(self._dr)
                 self._latest = replace(self._latest, records=records)
                 self.control, self._records_revision = replace(self.control, records=records), records_revision
             return
         if self._deleted > DELETED_BUCKETS_MAX:
             self.forget_deleted()
-        self._latest = latest = await save_control(self._dr, self._scope)
+        self._latest = latest = await snapshot_control(self._dr, self._scope)
         await for_each_concurrent(latest.vault_keys, self._keys.prefetch_named_key, at_once=KEYS_AT_ONCE)
         for row in filter(None, (meta.view.bucket(bucket.name) for bucket in latest.buckets)):
             self._rows.setdefault(row.name, {})[row.created] = row
@@ -107,4 +107,4 @@ class ScopeWatcher:
             or any(bucket.name == image.bucket and bucket.created <= image.stamp for bucket in self._latest.buckets)
         ):
             return None
-        raise history_lost(f"no key can decrypt {image.bucket}/{image.key}: its bucket was deleted")
+        raise history_lost_error(f"no key can decrypt {image.bucket}/{image.key}: its bucket was deleted")

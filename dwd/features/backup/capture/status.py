@@ -17,8 +17,8 @@ from dwd.features.backup.capture.policy_cursors import (
     RUN_KIND,
     PolicyCursor,
     control_digest,
-    is_current,
     is_recovered_since_base,
+    is_source_current,
     policy_cursors,
     read_cursor_hold,
     runs_of,
@@ -66,7 +66,7 @@ async def read_policy_status(dr: DrContext, name: str, policy: Policy) -> Status
     status = Status(
         name=name,
         policy=policy,
-        track=track.value if track and is_current(dr, policy, track.value.source) else PolicyCursor(),
+        track=track.value if track and is_source_current(dr, policy, track.value.source) else PolicyCursor(),
         schedule=schedule.value if schedule else None,
         job=next(iter(runs_of(jobs.jobs, name)), None),
         blocked=track.value.blocked if track else "",

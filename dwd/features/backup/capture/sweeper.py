@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.features.backup.capture.deleted_buckets import sweep_keys
-from dwd.features.backup.capture.holds import Hold, hold_origin
+from dwd.features.backup.capture.holds import Hold, parse_hold_name
 from dwd.features.backup.capture.policy_cursors import (
     TRACK_KIND,
     PolicyCursor,
@@ -66,7 +66,7 @@ class HoldSweeper:
 
         The job is read before the cursor, because a job records its hold in the cursor before it ends.
         """
-        name, made_by = hold_origin(row.hold)
+        name, made_by = parse_hold_name(row.hold)
         job = (await self._dr.meta.read(GetJob(job=made_by), deadline=self._dr.deadline())).job
         if job is not None and not job.is_finished:
             return None

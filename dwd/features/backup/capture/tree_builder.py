@@ -21,13 +21,13 @@ from dwd.base.units import GIB, KIB, MIB
 from dwd.features.backup.capture.copier import Copier
 from dwd.features.backup.capture.holds import Hold
 from dwd.features.backup.capture.pace import Pace
-from dwd.features.backup.capture.policy_cursors import Source, shards_of, streams_of
+from dwd.features.backup.capture.policy_cursors import Source, shards_by_stream, shards_of
 from dwd.features.backup.capture.scope_watcher import ScopeWatcher
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import VersionName
 from dwd.features.backup.core.saved_control import SavedControl
 from dwd.features.backup.repository.archive import SegmentWalk, read_segment
-from dwd.features.backup.repository.chain import read_link
+from dwd.features.backup.repository.chain import read_manifest_or_stub
 from dwd.features.backup.repository.core.packs import BLOB_CONTEXT, BlobPlace
 from dwd.features.backup.repository.core.rows import decode_row
 from dwd.features.backup.repository.core.values import Manifest, Page, ShardPosition, Tree
@@ -81,7 +81,7 @@ class TreeBuilder:
     def __init__(self, dr: DrContext, job: RunningJob, writer: Writer, pace: Pace, cursor: Cursor) -> None:
         self._dr, self._job, self._writer, self._pace, self._cursor = dr, job, writer, pace, cursor
         self.hold = Hold(dr, cursor.hold, shards_of(dr, cursor.source.scope), job.fence)
-        self.streams = streams_of(cursor.source, self.hold.shards)
+        self.streams = shards_by_stream(cursor.source, self.hold.shards)
         self._watcher = ScopeWatcher(dr, cursor.source.scope)
         self._copier = Copier(dr, self._watcher, writer.blobs, pace)
         self._draft = writer.draft(cursor.tree)
@@ -169,7 +169,9 @@ class TreeBuilder:
     async def _replay_archive(self, stream: int) -> bool:
         """Replays archived changes, and returns whether the run advanced."""
         repository, before, cut = self._writer.repository, self._reached, self._cursor.cut
-        previous = (await read_link(repository, self._cursor.previous))[0] if self._cursor.previous else None
+        previous = (
+            (await read_manifest_or_stub(repository, self._cursor.previous))[0] if self._cursor.previous else None
+        )
         if isinstance(previous, Manifest):
             start = ShardPosition(shard=stream, position=before)
             async for segment in SegmentWalk(repository, previous, start).segments(cut):

@@ -136,7 +136,7 @@ def gaps(dr: DrContext, repo: str) -> Records[Gap]:
     return dr.records(f"backup.gap/{repo}", Gap)
 
 
-def verify_results(dr: DrContext, repo: str) -> Records[VerifyResult]:
+def verification_records(dr: DrContext, repo: str) -> Records[VerifyResult]:
     """Returns a repository's last verification result at each depth, and the result of its last prune."""
     return dr.records(f"backup.verdict/{repo}", VerifyResult)
 
@@ -146,7 +146,7 @@ def target_locks(dr: DrContext, repo: str) -> Records[TargetLock]:
     return dr.records(f"backup.locked/{repo}", TargetLock)
 
 
-def prune_schedule(repo: str) -> str:
+def prune_schedule_name(repo: str) -> str:
     """Returns the name of the schedule that prunes a repository."""
     return f"prune/{repo}"
 

@@ -12,7 +12,7 @@ from dwd.base.units import format_instant
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import Repo, policies, repos, runs
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.repository.archive import archive_ends, find_archive_end, is_ended
+from dwd.features.backup.repository.archive import archive_ends, find_archive_end, is_archive_pruned
 from dwd.features.backup.repository.chain import read_end_markers
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import Repository, open_repository, read_config
@@ -36,7 +36,7 @@ async def require_repo(dr: DrContext, name: str, *, writable: bool = False) -> K
     return record
 
 
-async def open_named(dr: DrContext, name: str, *, writable: bool = False) -> Repository:
+async def open_named_repo(dr: DrContext, name: str, *, writable: bool = False) -> Repository:
     """Opens a repository with the key in its record. Raises as `require_repo`, `open_repository` and `check_owner`."""
     record = await require_repo(dr, name, writable=writable)
     target = await open_target_at(dr, record.value.location)
@@ -63,7 +63,7 @@ async def open_target_at(dr: DrContext, location: str) -> Target:
     return DirectoryTarget(Path(location))
 
 
-async def lacks_directory(dr: DrContext, arguments: Mapping[str, str]) -> bool:
+async def is_repo_unmounted(dr: DrContext, arguments: Mapping[str, str]) -> bool:
     """Returns whether a backup job needs a repository in a directory that this node has not mounted. Raises DwError."""
     name = arguments.get("repo", "")
     if not name and "policy" in arguments and (policy := await policies(dr).find(arguments["policy"])):
@@ -84,7 +84,7 @@ async def find_truncation_warnings(dr: DrContext, repo: str, reader: Reader) -> 
     cuts = {record.value.policy: record.value.cut async for record in runs(dr, repo).each()}
     for policy, last in {manifest.policy: manifest for manifest in await reader.manifests()}.items():
         ends = filter(None, (marked.get(policy), *archive_ends(shipped, policy)))
-        first_hold = last.hold + await is_ended(repository, last)  # an archive that was pruned is no loss
+        first_hold = last.hold + await is_archive_pruned(repository, last)  # an archive that was pruned is no loss
         written = Stamp(max([cuts.get(policy, 0), *(end.stamp for end in ends if end.hold >= first_hold)]))
         if written > last.cut and (reached := (await find_archive_end(repository, last, written))[0]) < written:
             since, until = (format_instant(stamp_ms(stamp)) for stamp in (reached, written))

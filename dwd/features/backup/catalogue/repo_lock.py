@@ -23,7 +23,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, job_name
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.repository.archive import archive_ends
-from dwd.features.backup.repository.core.segments import hold_folder
+from dwd.features.backup.repository.core.segments import archive_folder_path
 from dwd.features.backup.repository.core.values import ArchiveEnd
 from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.core.control.queries import GetJob
@@ -106,7 +106,7 @@ async def read_claims(dr: DrContext, repo: str) -> RepoLock:
     return _drop_stale_claims(dr, record.value, await _find_ended_jobs(dr, record.value)) if record else RepoLock()
 
 
-def evicted_ends(dr: DrContext, repo: str) -> Records[ArchiveEnd]:
+def evicted_archive_ends(dr: DrContext, repo: str) -> Records[ArchiveEnd]:
     """Returns the records of archive ends that no longer fit into the lock's record.
 
     Each record says where one policy's newest archive ends.
@@ -116,9 +116,9 @@ def evicted_ends(dr: DrContext, repo: str) -> Records[ArchiveEnd]:
 
 async def read_archive_stamps(dr: DrContext, repo: str) -> dict[str, int]:
     """Maps each archive's folder to the latest timestamp that the archive is known to have reached."""
-    shipped, ends = (await read_claims(dr, repo)).shipped, evicted_ends(dr, repo).each()
+    shipped, ends = (await read_claims(dr, repo)).shipped, evicted_archive_ends(dr, repo).each()
     return _merge_highest(
-        shipped, {hold_folder(record.name, record.value.hold): record.value.stamp async for record in ends}
+        shipped, {archive_folder_path(record.name, record.value.hold): record.value.stamp async for record in ends}
     )
 
 
@@ -262,7 +262,7 @@ async def defer_withdrawal(dr: DrContext, repo: str, job: RunningJob, owed: With
     await _change(dr, repo, set_withdrawal, fence=job.fence)
 
 
-async def clear_withdrawal(dr: DrContext, repo: str, generation: int) -> None:
+async def clear_deferred_markers(dr: DrContext, repo: str, generation: int) -> None:
     """Clears the record of a prune's unwritten removal markers, if the lock still has that generation."""
     await _change(dr, repo, lambda lock: replace(lock, owed=None) if lock.generation == generation else lock)
 
@@ -283,7 +283,7 @@ async def _evict_stamps(dr: DrContext, repo: str, known: Mapping[str, int], adde
     evicted = dict(ranked[:-ARCHIVES_MAX])
     for folder in sorted(evicted.keys() & newest):
         policy = folder.split("/")[1]
-        await evicted_ends(dr, repo).put(policy, archive_ends(evicted, policy)[-1])
+        await evicted_archive_ends(dr, repo).put(policy, archive_ends(evicted, policy)[-1])
     return evicted
 
 

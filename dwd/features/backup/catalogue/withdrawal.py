@@ -14,7 +14,7 @@ from dwd.base.errors import Conflict, Corrupt, PermissionDenied, VersionRefused
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.repo_lock import Withdrawal
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.repository.chain import read_link, replace_with_stub, stub_lost_manifest
+from dwd.features.backup.repository.chain import read_manifest_or_stub, replace_with_stub, stub_lost_manifest
 from dwd.features.backup.repository.core.values import numbered_path
 from dwd.features.backup.repository.repository import Repository
 
@@ -50,14 +50,14 @@ async def finish_pending_prune(dr: DrContext, repo: str, repository: Repository)
         await write_removal_markers(repository, owed)
         with suppress(Conflict):  # another writer has just made the next generation
             await repository.start_generation(dr.cluster)
-        await repo_lock.clear_withdrawal(dr, repo, record.value.generation)
+        await repo_lock.clear_deferred_markers(dr, repo, record.value.generation)
 
 
 async def _replace_by_stub(repository: Repository, number: int) -> None:
     stub = numbered_path("stubs", number)
     if not await repository.target.exists(stub):
         try:
-            await read_link(repository, numbered_path("manifests", number))
+            await read_manifest_or_stub(repository, numbered_path("manifests", number))
         except (Corrupt, VersionRefused):
             await stub_lost_manifest(repository, number)
     try:

@@ -13,7 +13,7 @@ from dwd.base.ids import JobId
 from dwd.base.remarks import sanitize_remark
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import target_locks
-from dwd.features.backup.catalogue.lookup import open_named
+from dwd.features.backup.catalogue.lookup import open_named_repo
 from dwd.features.backup.catalogue.withdrawal import finish_pending_prune
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.repository.core.values import Manifest, numbered_path, parse_path_number
@@ -40,7 +40,7 @@ async def set_legal_hold(dr: DrContext, repo: str, backup: str, reason: str | No
     """
     if reason is not None:
         reason = sanitize_remark(reason, "backup.reason", required=True)
-    repository = await open_named(dr, repo, writable=True)
+    repository = await open_named_repo(dr, repo, writable=True)
     async with repo_lock.repo_lease(dr, repo, f"hold {secrets.token_hex(8)}"):
         if reason is None:  # its manifest may be lost
             numbers = [held for held in await list_backup_numbers(repository, "holds/") if backup == f"b{held}"]
@@ -56,7 +56,7 @@ async def set_legal_hold(dr: DrContext, repo: str, backup: str, reason: str | No
     )
 
 
-async def catch_up_locks(dr: DrContext, repo: str, repository: Repository) -> None:
+async def sync_legal_holds(dr: DrContext, repo: str, repository: Repository) -> None:
     """Starts a `backup.lock` job for each legal hold or release that is not yet fully applied to the target."""
     held, locked = await list_backup_numbers(repository, "holds/"), await list_backup_numbers(repository, "locks/")
     confirmed = {int(record.name) async for record in target_locks(dr, repo).each()}

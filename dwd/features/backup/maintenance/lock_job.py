@@ -16,7 +16,7 @@ from dwd.base.ids import job_name
 from dwd.base.units import counted
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import TargetLock, target_locks
-from dwd.features.backup.catalogue.lookup import open_named, require_repo
+from dwd.features.backup.catalogue.lookup import open_named_repo, require_repo
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.maintenance.legal_holds import LOCK_KIND, has_object_lock, list_backup_numbers
 from dwd.features.backup.maintenance.repo_scan import BATCH, process_in_batches
@@ -63,7 +63,7 @@ class LockKind:
                     hint="wait for it to finish",
                 )
         await repo_lock.acquire_shared(dr, name, job)
-        repository, done = await open_named(dr, name, writable=True), None
+        repository, done = await open_named_repo(dr, name, writable=True), None
         while (held := await repository.target.exists(numbered_path("holds", number))) != done:
             await target_locks(dr, name).remove(str(number), fence=job.fence)
             if not held:

@@ -33,13 +33,13 @@ from dwd.features.backup.catalogue.entries import (
     gaps,
     read_manifest_digests,
     runs,
-    verify_results,
+    verification_records,
 )
-from dwd.features.backup.catalogue.lookup import open_named
+from dwd.features.backup.catalogue.lookup import open_named_repo
 from dwd.features.backup.catalogue.repo_lock import Withdrawal
 from dwd.features.backup.catalogue.withdrawal import write_removal_markers
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.maintenance.legal_holds import catch_up_locks
+from dwd.features.backup.maintenance.legal_holds import sync_legal_holds
 from dwd.features.backup.maintenance.prune_plan import PrunePlan, plan_prune
 from dwd.features.backup.maintenance.repo_scan import RepoScan, ScannedFile, batches, process_in_batches
 from dwd.features.backup.maintenance.status import PRUNE
@@ -48,7 +48,7 @@ from dwd.features.backup.repository.core.segments import Segment, parse_archive_
 from dwd.features.backup.repository.core.values import numbered_path, parse_path_number
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import CONDEMNED, Repository
-from dwd.features.backup.repository.targets.port import is_full
+from dwd.features.backup.repository.targets.port import is_target_full
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 
 _log = structlog.get_logger("dwd.dr")
@@ -70,7 +70,7 @@ class PruneKind:
         if arguments.keys() - {"forget"} != {"repo"} or not _BACKUPS.fullmatch(arguments.get("forget", "")):
             raise InvalidArgument("backup.arguments", f"{self.name} takes repo=NAME and optionally forget=b3,b4")
         dr, name = self._dr, arguments["repo"]
-        repository = await open_named(dr, name, writable=True)
+        repository = await open_named_repo(dr, name, writable=True)
         chain = await read_chain(repository, stubs=False, newest=max(await read_manifest_digests(dr, name), default=0))
         pruning, lines = await plan_prune(dr, name, repository, chain, _parse_forget(arguments))
         return JobPlan(
@@ -88,7 +88,7 @@ class PruneKind:
         dr, name = self._dr, job.arguments["repo"]
         started = dr.clock.unix_ms()
         await repo_lock.release_exclusive(dr, name, job)
-        repository = await open_named(dr, name, writable=True)
+        repository = await open_named_repo(dr, name, writable=True)
         scan = RepoScan(repository, job.report)
         await self._mark(job, repository, scan)  # most is read here, while the archiver goes on
         await scan.list_archive()
@@ -98,7 +98,7 @@ class PruneKind:
             await scan.list_target()
             await scan.recheck_damaged_files()
             claims = await repo_lock.read_claims(dr, name)
-            pending = {segment for segment in claims.pending if scan.would_need(segment.path)}
+            pending = {segment for segment in claims.pending if scan.would_need_segment(segment.path)}
             unfinished = (*claims.waiting.values(), *(segment.files for segment in pending))
             await scan.mark_unfinished([path for files in unfinished for path in files])
             _require_intact(scan, pruning)
@@ -121,14 +121,14 @@ class PruneKind:
         await repository.reserve_space()
         _log.info("repository pruned", repo=name, backups=list(pruning.remove), files=summary)
         await self._record_result(job, started, Outcome.SUCCESSFUL, summary)
-        await catch_up_locks(dr, name, repository)
+        await sync_legal_holds(dr, name, repository)
         job.conclude(summary)
 
     async def verify(self, job: RunningJob) -> None:
         """Checks that the remaining backups are intact, and drops the records of removed ones."""
         dr, name = self._dr, job.arguments["repo"]
         await repo_lock.acquire_shared(dr, name, job)
-        repository = await open_named(dr, name)
+        repository = await open_named_repo(dr, name)
         scan = RepoScan(repository, job.report)
         chain = await scan.scan_all(
             await read_manifest_digests(dr, name), await repo_lock.read_archive_stamps(dr, name)
@@ -152,7 +152,7 @@ class PruneKind:
 
     async def _warn_if_unverified(self, name: str, chain: Chain) -> tuple[str, ...]:
         """Returns a warning if the content of some backup has not been verified."""
-        record = await verify_results(self._dr, name).find(Depth.CONTENT)
+        record = await verification_records(self._dr, name).find(Depth.CONTENT)
         read_unix_ms = record.value.started_unix_ms if record and record.value.outcome is Outcome.SUCCESSFUL else 0
         if all(stamp_ms(manifest.cut) <= read_unix_ms for manifest in chain.manifests):
             return ()
@@ -163,7 +163,7 @@ class PruneKind:
         verdict = VerifyResult(
             outcome=outcome, job=job.id, started_unix_ms=started_unix_ms, ended_unix_ms=now, summary=summary
         )
-        await verify_results(self._dr, job.arguments["repo"]).put(PRUNE, verdict, fence=job.fence)
+        await verification_records(self._dr, job.arguments["repo"]).put(PRUNE, verdict, fence=job.fence)
 
     async def _mark(self, job: RunningJob, repository: Repository, scan: RepoScan) -> PrunePlan:
         """Marks the files to keep, and returns the part of the plan that still applies.
@@ -206,7 +206,7 @@ class PruneKind:
             try:
                 return await self._write_markers(job, repository, scan, what)
             except NoSpace as error:
-                if not is_full(error):
+                if not is_target_full(error):
                     raise
         await repository.release_reserve()
         if not await _try_write_markers(job, repository, what):
@@ -220,7 +220,7 @@ class PruneKind:
         try:
             await self._write_markers(job, repository, scan, what, deleted=True)
         except NoSpace as error:
-            if not is_full(error):
+            if not is_target_full(error):
                 raise
             message = f"the target is still full and no more files can be deleted: {error.message}"
             raise DwError(

@@ -13,7 +13,7 @@ from dwd.features.backup.catalogue.entries import policies
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.retention import Retention, plan_retention
 from dwd.features.backup.maintenance.legal_holds import list_backup_numbers, read_legal_hold
-from dwd.features.backup.repository.archive import is_ended
+from dwd.features.backup.repository.archive import is_archive_pruned
 from dwd.features.backup.repository.chain import Chain
 from dwd.features.backup.repository.core.values import Manifest, numbered_path
 from dwd.features.backup.repository.repository import Repository
@@ -73,7 +73,11 @@ async def plan_prune(
         bases |= retained.bases
     remove = [*sorted(forget), *(backup.number for backup in left if backup.number not in reasons)][:NUMBERS_MAX]
     staying = [backup for backup in left if backup.number in reasons]
-    end = [backup.number for backup in staying if backup.number not in bases and not await is_ended(repository, backup)]
+    end = [
+        backup.number
+        for backup in staying
+        if backup.number not in bases and not await is_archive_pruned(repository, backup)
+    ]
     pruning = PrunePlan(remove=tuple(remove), end=tuple(end[:NUMBERS_MAX]))
     labels = {backup.number: _describe_backup(backup) for backup in chain.manifests}
     keeps = [

@@ -19,14 +19,14 @@ from dwd.features.backup.catalogue.entries import (
     repos,
     runs,
     target_locks,
-    verify_results,
+    verification_records,
 )
 from dwd.features.backup.catalogue.lookup import open_target_at, require_repo
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.maintenance.status import DEFAULT_SCHEDULES, PRUNE, WORKS, schedule_maintenance, schedule_name
 from dwd.features.backup.repository.archive import find_archive_end
 from dwd.features.backup.repository.chain import read_end_markers
-from dwd.features.backup.repository.core.segments import hold_folder
+from dwd.features.backup.repository.core.segments import archive_folder_path
 from dwd.features.backup.repository.core.values import Manifest
 from dwd.features.backup.repository.identities import Identity, wrap
 from dwd.features.backup.repository.reader import Reader
@@ -110,10 +110,10 @@ async def record_archive_ends(dr: DrContext, name: str, repository: Repository) 
         }.values():
             end, _ = await find_archive_end(repository, last)
             if end > last.cut:
-                lease.shipped[hold_folder(last.policy, last.hold)] = end
+                lease.shipped[archive_folder_path(last.policy, last.hold)] = end
                 ends.append((last, end))
             if (marker := marked.get(last.policy)) and marker.hold == last.hold and marker.stamp > end:
-                lease.shipped[hold_folder(last.policy, last.hold)] = marker.stamp
+                lease.shipped[archive_folder_path(last.policy, last.hold)] = marker.stamp
     return ends
 
 
@@ -134,9 +134,9 @@ async def remove_repo(dr: DrContext, name: str) -> None:
     for records in (
         runs(dr, name),
         gaps(dr, name),
-        verify_results(dr, name),
+        verification_records(dr, name),
         target_locks(dr, name),
-        repo_lock.evicted_ends(dr, name),
+        repo_lock.evicted_archive_ends(dr, name),
     ):
         async for record in records.each():
             await records.remove(record.name)

@@ -10,14 +10,14 @@ from dwd.base.errors import Corrupt, DwError, VersionRefused
 from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 from dwd.base.units import counted
-from dwd.features.backup.repository.archive import FOR_EVER, SEGMENTS_AT_ONCE, SegmentWalk, is_ended
-from dwd.features.backup.repository.chain import REACHED, Chain, read_chain, read_end_markers, read_link
+from dwd.features.backup.repository.archive import FOR_EVER, SEGMENTS_AT_ONCE, SegmentWalk, is_archive_pruned
+from dwd.features.backup.repository.chain import REACHED, Chain, read_chain, read_end_markers, read_manifest_or_stub
 from dwd.features.backup.repository.core.damage import make_damaged_error, make_missing_error, make_unlisted_error
 from dwd.features.backup.repository.core.segments import (
     ControlEntry,
     Segment,
+    archive_folder_path,
     control_folder,
-    hold_folder,
     parse_archive_path,
     read_control_stamp,
     read_segment_packs,
@@ -127,7 +127,7 @@ class RepoScan:
             if manifest.number in written:
                 await self._tick()
                 with self._recording_damage():
-                    if (await read_link(self._repository, manifest.path))[1] != written[manifest.number]:
+                    if (await read_manifest_or_stub(self._repository, manifest.path))[1] != written[manifest.number]:
                         raise make_damaged_error(manifest.path, "is not the manifest that this cluster wrote")
         return chain
 
@@ -143,11 +143,11 @@ class RepoScan:
         promised, marked = dict(shipped), await read_end_markers(self._repository)
         for manifest in sorted(manifests, key=lambda backup: backup.cut):
             for end in filter(None, (*manifest.archived, marked.get(manifest.policy))):
-                folder = hold_folder(manifest.policy, end.hold)
+                folder = archive_folder_path(manifest.policy, end.hold)
                 promised[folder] = max(promised.get(folder, 0), end.stamp)
             await self._mark([manifest], manifest.id)
             if manifest.number not in ending and not await self._is_ended(manifest):
-                archives.setdefault(hold_folder(manifest.policy, manifest.hold), []).append(manifest)
+                archives.setdefault(archive_folder_path(manifest.policy, manifest.hold), []).append(manifest)
         self._oldest = [bases[0] for bases in archives.values()]
         for folder, bases in archives.items():
             while len(bases) > 1 and bases[0].number in self._walked:
@@ -156,7 +156,7 @@ class RepoScan:
                 await self._mark_segments(base, until, min(until, promised.get(folder, 0)))
             await self._mark_rest(bases)
 
-    def would_need(self, path: str) -> bool:
+    def would_need_segment(self, path: str) -> bool:
         """Returns whether a segment at `path` would belong to an archive that the last `mark` call kept."""
         entry = parse_archive_path(path)
         return entry is not None and any(is_needed_after(entry, base) for base in self._oldest)
@@ -197,7 +197,7 @@ class RepoScan:
 
     async def recheck_damaged_files(self) -> None:
         """Rereads the needed files that were marked as unusable, and reports those that are still damaged."""
-        async for file in self.marked_files():
+        async for file in self.unusable_files():
             await self.check(file)
 
     async def check(self, file: ScannedFile) -> None:
@@ -212,7 +212,7 @@ class RepoScan:
         """Yields the needed files that exist, in order."""
         return self._select_files("first NOT NULL AND size NOT NULL", after)
 
-    def marked_files(self) -> AsyncIterator[ScannedFile]:
+    def unusable_files(self) -> AsyncIterator[ScannedFile]:
         """Yields the needed files that are marked as damaged or due for deletion."""
         return self._select_files(f"first NOT NULL AND '{CONDEMNED}' || path IN (SELECT path FROM files)")
 
@@ -242,7 +242,7 @@ class RepoScan:
         The marker file must authenticate, because anyone who can write to the target can create a file of that name.
         """
         with self._recording_damage():
-            if await is_ended(self._repository, manifest):
+            if await is_archive_pruned(self._repository, manifest):
                 _ = await self._repository.load(numbered_path("ended", manifest.number))
                 return True
         return False

@@ -11,8 +11,8 @@ from dwd.features.backup.catalogue.entries import (
     Repo,
     VerifyResult,
     policies,
-    prune_schedule,
-    verify_results,
+    prune_schedule_name,
+    verification_records,
 )
 from dwd.features.backup.catalogue.lookup import require_repo
 from dwd.features.backup.context import DrContext
@@ -56,7 +56,7 @@ class MaintenanceStatus:
 
 def schedule_name(repo: str, work: str) -> str:
     """Returns the name of the schedule that starts this work."""
-    return prune_schedule(repo) if work == PRUNE else f"verify/{repo}/{work}"
+    return prune_schedule_name(repo) if work == PRUNE else f"verify/{repo}/{work}"
 
 
 async def schedule_maintenance(dr: DrContext, repo: str, work: str, cron: str, *, zone: str = "UTC", by: str) -> None:
@@ -79,7 +79,7 @@ async def schedule_maintenance(dr: DrContext, repo: str, work: str, cron: str, *
 
 async def read_maintenance_status(dr: DrContext, repo: Kept[Repo]) -> list[MaintenanceStatus]:
     """Returns the status of each maintenance task in WORKS. A scheduled task is overdue once it has missed two runs."""
-    last = {record.name: record.value async for record in verify_results(dr, repo.name).each()}
+    last = {record.name: record.value async for record in verification_records(dr, repo.name).each()}
     statuses = []
     for work in WORKS:
         record, verdict, overdue = await schedules(dr).find(schedule_name(repo.name, work)), last.get(work), False

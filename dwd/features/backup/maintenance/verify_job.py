@@ -19,10 +19,16 @@ from dwd.base.json_form import from_json, to_json
 from dwd.base.quantities import parse_duration
 from dwd.base.units import counted, format_bytes
 from dwd.features.backup.catalogue import repo_lock
-from dwd.features.backup.catalogue.entries import Depth, Outcome, VerifyResult, read_manifest_digests, verify_results
-from dwd.features.backup.catalogue.lookup import open_named, require_repo
+from dwd.features.backup.catalogue.entries import (
+    Depth,
+    Outcome,
+    VerifyResult,
+    read_manifest_digests,
+    verification_records,
+)
+from dwd.features.backup.catalogue.lookup import open_named_repo, require_repo
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.maintenance.legal_holds import catch_up_locks
+from dwd.features.backup.maintenance.legal_holds import sync_legal_holds
 from dwd.features.backup.maintenance.repo_scan import RepoScan, find_incomplete_backups
 from dwd.features.backup.repository.core.damage import MISSING
 from dwd.features.backup.repository.core.values import parse_path_number
@@ -73,11 +79,11 @@ class BackupVerifyKind:
         repo, depth = job.arguments["repo"], _get_depth(job.arguments)
         verdict = await _Verification(self._dr, job).verify()
         await require_repo(self._dr, repo)
-        await verify_results(self._dr, repo).put(depth, verdict, fence=job.fence)
+        await verification_records(self._dr, repo).put(depth, verdict, fence=job.fence)
         _log.info("verification finished", repo=repo, depth=depth, verdict=verdict.outcome, summary=verdict.summary)
         if verdict.outcome is not Outcome.TIMED_OUT:
             with suppress(DwError):  # the repository may be read-only, and the verdict stands in any case
-                await catch_up_locks(self._dr, repo, await open_named(self._dr, repo, writable=True))
+                await sync_legal_holds(self._dr, repo, await open_named_repo(self._dr, repo, writable=True))
         message = "; ".join((f"{verdict.outcome}: {verdict.summary}", *verdict.findings[:3]))
         if verdict.outcome is not Outcome.SUCCESSFUL:
             raise DwError(
@@ -85,7 +91,7 @@ class BackupVerifyKind:
             )
 
     async def verify(self, job: RunningJob) -> None:
-        last = await verify_results(self._dr, job.arguments["repo"]).find(_get_depth(job.arguments))
+        last = await verification_records(self._dr, job.arguments["repo"]).find(_get_depth(job.arguments))
         job.conclude(Outcome.SUCCESSFUL + (f": {last.value.summary}" if last and last.value.job == job.id else ""))
 
     async def cancelled(self, job: RunningJob) -> None:
@@ -129,7 +135,7 @@ class _Verification:
         dr, deep = self._dr, _get_depth(self._job.arguments) == Depth.CONTENT
         await self._heartbeat_or_time_out()
         await repo_lock.acquire_shared(dr, self._repo, self._job)
-        repository = await open_named(dr, self._repo)
+        repository = await open_named_repo(dr, self._repo)
         scan = RepoScan(repository, self._heartbeat_or_time_out)
         chain = await scan.scan_all(
             await read_manifest_digests(dr, self._repo), await repo_lock.read_archive_stamps(dr, self._repo)
@@ -158,7 +164,7 @@ class _Verification:
     async def _read(self, repository: Repository, scan: RepoScan) -> None:
         repo = (await require_repo(self._dr, self._repo)).value
         owned = not repo.read_only and repository.config.owner == self._dr.cluster
-        condemned = {file.path async for file in scan.marked_files()}
+        condemned = {file.path async for file in scan.unusable_files()}
         async for file in scan.needed_files(self._cursor.after):
             await self._heartbeat_or_time_out()
             cursor = self._cursor

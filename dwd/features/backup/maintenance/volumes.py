@@ -23,7 +23,7 @@ from dwd.base.units import KIB, format_bytes
 from dwd.features.backup.maintenance.repo_scan import RepoScan
 from dwd.features.backup.repository.core.damage import make_damaged_error
 from dwd.features.backup.repository.core.keys import HEAD, SIGNATURE_BYTES, verify_signed_file
-from dwd.features.backup.repository.inventory import check_bytes
+from dwd.features.backup.repository.inventory import authenticate_file
 from dwd.features.backup.repository.repository import Repository
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from dwd.features.backup.repository.targets.port import Target
@@ -81,7 +81,7 @@ async def export_volumes(repository: Repository, to: Path, volume_bytes: int, *,
         volume, items = DirectoryTarget(to / f"volume-{inventory.volume + 1:04}"), []
         for path in (config, *paths):
             stored = await repository.target.get(path)
-            check_bytes(repository.key, path, stored)
+            authenticate_file(repository.key, path, stored)
             await _copy(volume, path, stored)
             items.append(Item(path=path, size=len(stored), sha256=hashlib.sha256(stored).hexdigest()))
         inventory = replace(inventory, volume=inventory.volume + 1, files=tuple(items))

@@ -84,7 +84,7 @@ def archive_ends(shipped: Mapping[str, int], policy: str) -> tuple[ArchiveEnd, .
     return tuple(ArchiveEnd(hold=int(names[2], 16), stamp=stamp) for names, stamp in own[-2:])
 
 
-async def is_ended(repository: Repository, manifest: Manifest) -> bool:
+async def is_archive_pruned(repository: Repository, manifest: Manifest) -> bool:
     """Returns whether a prune has dropped the changes archived after this backup."""
     return await repository.target.exists(numbered_path("ended", manifest.number))
 
@@ -96,7 +96,7 @@ async def find_archive_end(
 
     Also returns an error for each missing segment that cuts the archive short.
     """
-    if await is_ended(repository, manifest):
+    if await is_archive_pruned(repository, manifest):
         return manifest.cut, []
     walks = [SegmentWalk(repository, manifest, start) for start in manifest.positions]
     for walk in walks:

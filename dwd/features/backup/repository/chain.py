@@ -59,7 +59,7 @@ async def read_chain(repository: Repository, *, stubs: bool = True, newest: int 
         if not stubs and number < live and path.startswith("stubs/"):
             continue
         try:
-            link, digest = await read_link(repository, path)
+            link, digest = await read_manifest_or_stub(repository, path)
         except (Corrupt, VersionRefused) as error:
             damage.append(error)
             continue
@@ -71,7 +71,7 @@ async def read_chain(repository: Repository, *, stubs: bool = True, newest: int 
     return Chain(manifests=tuple(manifests), damage=tuple(damage), newest=max(paths, default=0))
 
 
-async def read_link(repository: Repository, path: str) -> tuple[Manifest | Stub, str]:
+async def read_manifest_or_stub(repository: Repository, path: str) -> tuple[Manifest | Stub, str]:
     """Reads a manifest or the stub that replaced it.
 
     Also returns the digest by which the next manifest refers to that manifest.
@@ -84,7 +84,7 @@ async def read_link(repository: Repository, path: str) -> tuple[Manifest | Stub,
     return from_json(Manifest, plain), hashlib.sha256(stored).hexdigest()
 
 
-async def append(repository: Repository, draft: Manifest, known: int = 0) -> Manifest:
+async def append_manifest(repository: Repository, draft: Manifest, known: int = 0) -> Manifest:
     """Writes a manifest under the next free number, and returns it.
 
     If a manifest with the same policy, archive (`hold`) and timestamp (`cut`) exists, returns that manifest instead.
@@ -96,7 +96,7 @@ async def append(repository: Repository, draft: Manifest, known: int = 0) -> Man
             if number < newest and path.startswith("stubs/"):
                 continue
             try:
-                link, digest = await read_link(repository, path)
+                link, digest = await read_manifest_or_stub(repository, path)
             except (Corrupt, VersionRefused):  # damage to an old backup must not prevent a new one
                 continue
             previous = digest if number == newest else previous
@@ -117,9 +117,9 @@ async def replace_with_stub(repository: Repository, number: int) -> None:
     """Replaces a manifest by its stub. It can be repeated. The files that the manifest named stay."""
     path, stub = numbered_path("manifests", number), numbered_path("stubs", number)
     if not await repository.target.exists(stub):
-        link, digest = await read_link(repository, path)
+        link, digest = await read_manifest_or_stub(repository, path)
         _ = await _put(repository, Stub(number=number, previous=link.previous, digest=digest))
-    _ = await read_link(repository, stub)
+    _ = await read_manifest_or_stub(repository, stub)
     await repository.target.delete(path)
 
 
@@ -127,7 +127,7 @@ async def delete_then_stub(repository: Repository, number: int) -> None:
     """Deletes a manifest first, to make room for its stub. Until a stub is written, the chain has a hole there."""
     path, stub = numbered_path("manifests", number), Stub(number=number, previous="", digest="")
     with suppress(Corrupt, VersionRefused):
-        link, digest = await read_link(repository, path)
+        link, digest = await read_manifest_or_stub(repository, path)
         stub = Stub(number=number, previous=link.previous, digest=digest)
     await repository.target.delete(path)
     with suppress(NoSpace):
@@ -178,7 +178,7 @@ async def _probe_number(repository: Repository, number: int) -> str:
     return ""
 
 
-async def mark_end(repository: Repository, policy: str, end: ArchiveEnd, former: ArchiveEnd | None) -> None:
+async def write_end_marker(repository: Repository, policy: str, end: ArchiveEnd, former: ArchiveEnd | None) -> None:
     """Writes a marker that records where the archive ends, and deletes the previous marker, `former`.
 
     The previous marker stays if the target is full or refuses deletion.

@@ -56,11 +56,11 @@ def is_needed_after(entry: Segment | ControlEntry, manifest: Manifest) -> bool:
 async def check_file(repository: Repository, path: str) -> int:
     """Reads a file of any kind and authenticates every byte. Returns its size. Raises Corrupt, VersionRefused."""
     stored = await repository.target.get(path)
-    await asyncio.to_thread(check_bytes, repository.key, path, stored)
+    await asyncio.to_thread(authenticate_file, repository.key, path, stored)
     return len(stored)
 
 
-def check_bytes(key: RepositoryKey, path: str, stored: bytes) -> None:
+def authenticate_file(key: RepositoryKey, path: str, stored: bytes) -> None:
     """Raises Corrupt or VersionRefused unless the repository wrote these bytes under this path."""
     if path.startswith(("config/", "manifests/", "stubs/")):
         _ = verify_signed_file(key.public, path, stored)

@@ -23,10 +23,10 @@ from dwd.features.backup.repository.archive import (
     SegmentWalk,
     find_archive_end,
     find_control_paths,
-    is_ended,
+    is_archive_pruned,
     load_segments,
 )
-from dwd.features.backup.repository.chain import read_chain, read_link
+from dwd.features.backup.repository.chain import read_chain, read_manifest_or_stub
 from dwd.features.backup.repository.core.damage import make_damaged_error
 from dwd.features.backup.repository.core.segments import decode_segment, read_control_stamp
 from dwd.features.backup.repository.core.values import Gap, Manifest, Tree, Window, numbered_path, parse_path_number
@@ -56,12 +56,12 @@ class Reader:
         if await target.exists(numbered_path("stubs", number)):
             raise NotFound("repository.pruned", f"backup {backup} was pruned", hint=_HINT)
         if await target.exists(path) or 0 < number <= (await read_chain(self.repository, stubs=False)).newest:
-            link, _ = await read_link(self.repository, path)
+            link, _ = await read_manifest_or_stub(self.repository, path)
             if isinstance(link, Manifest):
                 return link
         raise NotFound("repository.no_such_backup", f"backup {backup[:40]!r} not found", hint=_HINT)
 
-    async def windows(self, policy: str = "") -> list[Window]:
+    async def list_restore_windows(self, policy: str = "") -> list[Window]:
         """Returns the restorable periods according to file names, sorted by policy and time.
 
         A backup without an archive is a window of one stamp.
@@ -85,7 +85,7 @@ class Reader:
         """Returns the times between the windows of each policy."""
         return [
             Gap(policy=earlier.policy, after=earlier.last, before=later.first)
-            for earlier, later in pairwise(await self.windows(policy))
+            for earlier, later in pairwise(await self.list_restore_windows(policy))
             if earlier.policy == later.policy and earlier.last < later.first
         ]
 
@@ -101,7 +101,7 @@ class Reader:
         stamp = manifest.cut if stamp is None else stamp
         if stamp < manifest.cut or (stamp > manifest.cut and not manifest.positions):
             raise _make_not_covered_error(f"backup {manifest.id} was taken at {_format_stamp(manifest.cut)}")
-        if stamp > manifest.cut and await is_ended(self.repository, manifest):
+        if stamp > manifest.cut and await is_archive_pruned(self.repository, manifest):
             raise _make_not_covered_error(
                 f"the changes after backup {manifest.id} ({_format_stamp(manifest.cut)}) were pruned"
             )

@@ -41,11 +41,11 @@ from dwd.features.backup.repository.core.keys import (
     SALT_BYTES,
     SIGNATURE_BYTES,
     RepositoryKey,
-    body_of,
     fingerprint_of,
+    strip_file_header,
     verify_signed_file,
 )
-from dwd.features.backup.repository.core.packs import BlobPlace, head_bytes, read_pack_table
+from dwd.features.backup.repository.core.packs import BlobPlace, parse_header_length, read_pack_table
 from dwd.features.backup.repository.core.pages import decode_page
 from dwd.features.backup.repository.core.rows import Row
 from dwd.features.backup.repository.core.values import Config, Recipient, Tree, numbered_path, parse_path_number
@@ -266,7 +266,7 @@ async def read_config(target: Target) -> Config:
         )
     stored = await target.get(path, 0, CONFIG_BYTES_MAX)
     try:
-        config = from_json(Config, bytes(body_of(path, stored)[:-SIGNATURE_BYTES]))
+        config = from_json(Config, bytes(strip_file_header(path, stored)[:-SIGNATURE_BYTES]))
     except Corrupt:
         raise make_damaged_error(path) from None
     _ = verify_signed_file(config.public, path, stored)
@@ -335,7 +335,7 @@ class Index:
 
         async def read(pack: str) -> None:
             try:
-                await self.note(await self.table(pack))
+                await self.note(await self.fetch_pack_table(pack))
             except (Corrupt, VersionRefused) as error:
                 damage.append(error)
 
@@ -357,10 +357,10 @@ class Index:
                 packs = []
         _ = await self.index_packs(packs)
 
-    async def table(self, pack: str) -> list[BlobPlace]:
+    async def fetch_pack_table(self, pack: str) -> list[BlobPlace]:
         """Reads a pack's table from the target. Raises Corrupt, VersionRefused."""
         head = await self._target.get(pack, 0, FIRST_READ_BYTES)
-        if (wanted := head_bytes(pack, head)) > len(head):
+        if (wanted := parse_header_length(pack, head)) > len(head):
             head = await self._target.get(pack, 0, wanted)
         return await asyncio.to_thread(read_pack_table, self._key, pack, head)
 

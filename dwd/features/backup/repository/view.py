@@ -54,7 +54,7 @@ class View:
         """Returns the newest control state saved at or before the stamp."""
         return await self._repository.load(self._control_paths[0])
 
-    async def next_control(self) -> bytes | None:
+    async def read_next_control_state(self) -> bytes | None:
         """Returns the first control state archived after the stamp, which includes buckets created just before it."""
         return await self._repository.load(self._control_paths[1]) if self._control_paths[1:] else None
 

@@ -24,7 +24,7 @@ from dwd.base.json_form import to_json
 from dwd.base.units import DAY_MS
 from dwd.features.backup.core.saved import SavedChange, SavedVersion, Scope
 from dwd.features.backup.repository.blobs import BlobWriter
-from dwd.features.backup.repository.chain import append
+from dwd.features.backup.repository.chain import append_manifest
 from dwd.features.backup.repository.core.content_root import content_root, sum_of_roots
 from dwd.features.backup.repository.core.damage import make_damaged_error, make_missing_error
 from dwd.features.backup.repository.core.pages import PAGE_BYTES, cut_pages, encode_page
@@ -32,9 +32,9 @@ from dwd.features.backup.repository.core.rows import Row, decode_row, encode_row
 from dwd.features.backup.repository.core.segments import (
     ControlEntry,
     Segment,
+    archive_folder_path,
     control_folder,
     encode_segment,
-    hold_folder,
     parse_archive_path,
 )
 from dwd.features.backup.repository.core.values import ArchiveEnd, Manifest, Page, ShardPosition, Tree, numbered_path
@@ -108,7 +108,7 @@ class Writer:
 
         Raises Corrupt if a file is missing or marked as damaged.
         """
-        _ = hold_folder(policy, hold)
+        _ = archive_folder_path(policy, hold)
         tree = tree or await self.draft().save()
         state = await self.repository.tree(tree)
         pages, packs = [page.path for page in state.pages], state.packs
@@ -142,11 +142,13 @@ class Writer:
             archived=archived,
         )
         await self._retain([self.repository.config.path, tree, draft.control, *pages, *packs], cut)
-        manifest = await append(self.repository, draft, newest)
+        manifest = await append_manifest(self.repository, draft, newest)
         await self._retain([manifest.path], cut)
         return manifest
 
-    async def ship(self, segment: Segment, changes: Sequence[SavedChange], announce: Announce | None = None) -> None:
+    async def write_segment(
+        self, segment: Segment, changes: Sequence[SavedChange], announce: Announce | None = None
+    ) -> None:
         """Writes the changes to the archive as one segment. The call is idempotent.
 
         The changes must be in changelog order, and their blobs must already have been added to `blobs`.
@@ -168,7 +170,7 @@ class Writer:
         await self._store_at(segment.path, plain)
         await self._retain([segment.path, *packs], max([segment.watermark, *(change.stamp for change in changes)]))
 
-    async def ship_control(self, policy: str, hold: int, stamp: Stamp, control: bytes) -> None:
+    async def archive_control_state(self, policy: str, hold: int, stamp: Stamp, control: bytes) -> None:
         """Archives the control state as of `stamp`. Later segments reference it, so that its loss is detected."""
         previous = Stamp(0)
         async for file in self.repository.target.files(control_folder(policy, hold)):

@@ -57,7 +57,7 @@ def shards_of(dr: DrContext, spec: RestoreSpec) -> tuple[GroupId, ...]:
     return dr.meta.holders(spec.target.bucket) if spec.target.bucket else dr.meta.shards()
 
 
-async def begin(dr: DrContext, job: JobId, arguments: Mapping[str, str], fence: Fence | None = None) -> None:
+async def begin_attempt(dr: DrContext, job: JobId, arguments: Mapping[str, str], fence: Fence | None = None) -> None:
     """Starts tracking client changes in the shards. It is idempotent, and raises as `find_earlier_attempts` does."""
     spec, trackers = parse_spec(arguments), [job]
     if dr.meta.version(CONTROL_GROUP) >= VERSION:
@@ -126,7 +126,7 @@ async def end_attempt(dr: DrContext, job: JobId) -> None:
         await _attempts(dr).remove(zero_padded_name(job))
 
 
-async def end_all(dr: DrContext) -> None:
+async def end_all_attempts(dr: DrContext) -> None:
     """Ends all restore attempts and closes their change trackers.
 
     Releases before cluster version VERSION would keep the trackers forever.

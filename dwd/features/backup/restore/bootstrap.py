@@ -15,7 +15,7 @@ from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved_control import SavedRemote
 from dwd.features.backup.restore.core.spec import KIND
 from dwd.features.backup.restore.progress import Pending, pending_restores
-from dwd.features.backup.restore.settings import remote_command
+from dwd.features.backup.restore.settings import build_set_remote
 from dwd.runtime.worker import Progress
 
 _log = structlog.get_logger("dwd.dr")
@@ -66,7 +66,7 @@ class BootstrapWorker:
                 self._announced = True
                 return Progress.IDLE
             if spec.remote is not None:
-                await dr.meta.control(remote_command(dr, spec.remote), deadline=dr.deadline())
+                await dr.meta.control(build_set_remote(dr, spec.remote), deadline=dr.deadline())
             repo = Repo(location=spec.location, read_only=True, added_unix_ms=dr.clock.unix_ms(), added_by="init")
             await repos(dr).put(ORIGIN, repo, secret=spec.secret)
             job, _ = await dr.jobs.start(KIND, spec.arguments, asked_by="init", deadline=dr.deadline(PLAN_SECONDS))

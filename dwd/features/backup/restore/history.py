@@ -89,7 +89,7 @@ def restorations(dr: DrContext) -> Records[Restoration]:
     return dr.records("backup.restored", Restoration)
 
 
-async def record_of(dr: DrContext, job: JobId) -> Restoration:
+async def read_restore_record(dr: DrContext, job: JobId) -> Restoration:
     """Returns a restore's record. Raises NotFound unless the job is a restore that has chosen its recovery point."""
     record = await restorations(dr).find(zero_padded_name(job))
     if record is None:
@@ -98,7 +98,7 @@ async def record_of(dr: DrContext, job: JobId) -> Restoration:
     return record.value
 
 
-async def trim(dr: DrContext) -> None:
+async def trim_restore_records(dr: DrContext) -> None:
     """Removes the oldest records of jobs that are over."""
     live = {row.job for row in dr.meta.view.live_jobs()}
     await restorations(dr).trim(KEPT_MAX, spare=lambda restoration: restoration.job in live)

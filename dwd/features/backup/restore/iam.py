@@ -28,7 +28,7 @@ class IamRestore:
 
     def commands(self, entities: Iterable[SavedEntity]) -> Iterator[ChangeIam]:
         for entity in entities:
-            saved, present = dict(entity.iam), self._view.iam(entity.kind, entity.name)
+            saved, present = dict(entity.iam), self._view.iam_attributes(entity.kind, entity.name)
             if lacking := self.find_missing_reference(saved):
                 self._notes.append(f"{entity.kind.label} {entity.name} is not restored, because its {lacking} is not")
             elif present and _comparable_attributes(present) != _comparable_attributes(saved):

@@ -30,7 +30,7 @@ from dwd.features.backup.restore.sources import Sources
 from dwd.features.backup.restore.version_writer import (
     VersionWriter,
     encrypt_for_cluster,
-    fetch,
+    fetch_saved_block,
     find_pending_version,
     iter_key_items,
     iter_latest_pending,
@@ -174,7 +174,7 @@ class _BackupSource:
             deadline = dr.deadline(STEP_SECONDS)
             async with dr.objects.budgets.held.budget.hold(size, deadline=deadline, line=self):
                 async with _as_retryable(dr, deadline):
-                    piece = await fetch(self._source, block)
+                    piece = await fetch_saved_block(self._source, block)
                 plain = await asyncio.to_thread(
                     payload_codec.decode_piece, piece, unsealer, within=block.within, salt=block.salt
                 )

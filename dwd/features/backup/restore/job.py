@@ -23,7 +23,7 @@ from dwd.features.backup.repository.archive import FOR_EVER
 from dwd.features.backup.repository.reader import read_named_key_states
 from dwd.features.backup.repository.view import View
 from dwd.features.backup.restore import attempts, history, records
-from dwd.features.backup.restore.core.items import Item, check_name, fitted
+from dwd.features.backup.restore.core.items import Item, check_destination_key, fitted
 from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, format_stamp_time, parse_spec
 from dwd.features.backup.restore.history import Proof, Restoration, restorations
 from dwd.features.backup.restore.planner import (
@@ -131,7 +131,7 @@ class RestoreKind:
 
         Objects that clients delete while the job waits for a runner therefore stay deleted.
         """
-        await attempts.begin(self._dr, job, arguments)
+        await attempts.begin_attempt(self._dr, job, arguments)
 
     async def run(self, job: RunningJob) -> None:
         if job.step_name == GIVE_UP:
@@ -150,7 +150,7 @@ class RestoreKind:
         if GIVE_UP in job.plan.steps:
             job.conclude("the restore was abandoned without its backup, so versions and settings may be missing")
             return
-        record = await history.record_of(self._dr, job.id)
+        record = await history.read_restore_record(self._dr, job.id)
         proof = record.proof
         await self.cancelled(job)
         whole = proof is not None and not (proof.spared or proof.kept or proof.left_out or proof.unsaved)
@@ -169,7 +169,7 @@ class RestoreKind:
         for attempt in (*record.earlier.jobs, job.id):
             await attempts.end_attempt(self._dr, attempt)
         await self._save_record(job, replace(record, ended_unix_ms=self._dr.clock.unix_ms()))
-        await history.trim(self._dr)
+        await history.trim_restore_records(self._dr)
         if proof.unsaved:
             unsaved = counted(proof.unsaved, "version that was", "versions that were", commas=True)
             message = (
@@ -216,13 +216,13 @@ class RestoreKind:
         started = (await dr.jobs.get(job.id, deadline=dr.deadline())).created
         record = Restoration(job=job.id, repo=spec.repo, backup="", recovered=Stamp(0), started=started)
         await self._save_record(job, replace(record, ended_unix_ms=dr.clock.unix_ms()))
-        await history.trim(dr)
+        await history.trim_restore_records(dr)
 
     async def _begin(self, job: RunningJob) -> None:
         dr, spec = self._dr, parse_spec(job.arguments)
         self._sources.forget_ended()
         try:
-            await attempts.begin(dr, job.id, job.arguments, job.fence)
+            await attempts.begin_attempt(dr, job.id, job.arguments, job.fence)
         except Conflict as error:
             if error.code != "meta.version_needed":
                 raise
@@ -255,19 +255,21 @@ class RestoreKind:
             if row.name in targets:
                 raise _make_deleting_error(row)
         await self._execute(job, settings.plan_commands(control), settings)
-        if settings.with_accounts and not spec.scope.bucket:
+        if settings.restores_accounts and not spec.scope.bucket:
             await dr.meta.refresh_view(deadline=dr.deadline())
             await records.restore_records(dr, job, control)
         for record in (
             await records.list_paused_records(dr, Resumed.ON_CONNECT) if spec.connect and not spec.scope.bucket else ()
         ):
-            await records.resume(dr, job, record)
+            await records.resume_paused_record(dr, job, record)
         tasks = truncate_notes((*await self._find_losses(spec), *manual_steps(source, control)))
-        await self._save_record(job, replace(await history.record_of(dr, job.id), remaining=tasks, settled=True))
+        await self._save_record(
+            job, replace(await history.read_restore_record(dr, job.id), remaining=tasks, settled=True)
+        )
 
     async def _find_losses(self, spec: RestoreSpec) -> tuple[str, ...]:
         """Returns warnings if a restore of `latest` misses data that the repository has lost."""
-        if not spec.is_of_latest:
+        if not spec.restores_latest:
             return ()
         return truncate_notes(
             await find_truncation_warnings(self._dr, spec.repo, await self._sources.reader(spec.repo))
@@ -311,7 +313,7 @@ class RestoreKind:
                 proof, deleted = replace(proof, spared=proof.spared + len(items)), items
             if job.step_name != OBJECTS:
                 proof = add_saved_versions(proof, batch)
-                locked += sum(item.content.lock.protects(self._dr.clock.unix_ms()) for item in deleted)
+                locked += sum(item.content.lock.forbids_deletion(self._dr.clock.unix_ms()) for item in deleted)
             done += sum(item.content.size for item in items)
             if batch[-1].resume:
                 cursor = _Cursor(after=batch[-1].resume, done=done, proof=proof, deleted_locked=locked)
@@ -319,7 +321,7 @@ class RestoreKind:
         if job.step_name == OBJECTS:
             await clear_pending_state(self._dr, job, source.spec)
         else:
-            record = await history.record_of(self._dr, job.id)
+            record = await history.read_restore_record(self._dr, job.id)
             await self._save_record(job, replace(record, proof=proof, deleted_locked=locked))
 
     async def _write_items(self, job: RunningJob, source: Source, row: BucketRow, items: Sequence[Item]) -> None:
@@ -369,7 +371,7 @@ class RestoreKind:
                     for group in self._dr.meta.holders(command.bucket):
                         await job.shard(group, UnsealBucket(bucket=command.bucket, bucket_epoch=receipt.count))
         if settings.notes:
-            record = await history.record_of(self._dr, job.id)
+            record = await history.read_restore_record(self._dr, job.id)
             notes = truncate_notes(list(dict.fromkeys((*record.notes, *settings.notes))))
             await self._save_record(job, replace(record, notes=notes))
 
@@ -386,7 +388,7 @@ def _plan_prerequisites(settings: Settings, row: BucketRow, items: Sequence[Item
     named = set[str]()
     for item in items:
         encryption = object_encryption(item.content.sealing)
-        check_name(item, customers=encryption.mode is EncryptionMode.CUSTOMER_KEY)
+        check_destination_key(item, customers=encryption.mode is EncryptionMode.CUSTOMER_KEY)
         named.add(encryption.named_key)
     for name in sorted(named - {""}):
         yield from settings.named_key(name, Standing.ENABLED)

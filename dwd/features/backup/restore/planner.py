@@ -15,7 +15,7 @@ from dwd.base.ids import Stamp, job_name
 from dwd.base.units import counted, format_bytes, format_duration
 from dwd.base.versions import Versioning
 from dwd.features.backup.core.saved import SavedBlock, Scope
-from dwd.features.backup.restore.core.items import Item, check_name, fitted, look_alike
+from dwd.features.backup.restore.core.items import Item, check_destination_key, fitted, look_alike
 from dwd.features.backup.restore.core.spec import RestoreSpec, VersionChoice, format_stamp_time
 from dwd.features.backup.restore.settings import Settings
 from dwd.features.backup.restore.source import Source
@@ -125,14 +125,14 @@ async def _survey_backup(source: Source) -> _Survey:
         survey.unsaved += sum(item.saved.lacks_data for item in batch)
         for item in items:
             encryption = object_encryption(item.content.sealing)
-            check_name(item, customers=encryption.mode is EncryptionMode.CUSTOMER_KEY)
+            check_destination_key(item, customers=encryption.mode is EncryptionMode.CUSTOMER_KEY)
             survey.customers += encryption.mode is EncryptionMode.CUSTOMER_KEY
             survey.named_keys.add(encryption.named_key)
             survey.versions += 1
             survey.size += item.content.size
         if row := dr.meta.view.bucket(batch[0].bucket):
             if not row.object_lock:
-                survey.unlocked += sum(item.content.lock.protects(dr.clock.unix_ms()) for item in items)
+                survey.unlocked += sum(item.content.lock.forbids_deletion(dr.clock.unix_ms()) for item in items)
             items = await _compare(source, row, [fitted(item, row, source.spec.versions) for item in items], survey)
         survey.missing += len(items)
         for item in items:

@@ -20,7 +20,7 @@ from dwd.features.backup.restore.planner import OBJECTS
 from dwd.features.backup.restore.records import paused_summary
 from dwd.features.backup.restore.settings import ACTING
 from dwd.features.backup.restore.source import Source
-from dwd.features.backup.saved_kinds import describe_manual_step, saved_kind
+from dwd.features.backup.saved_kinds import describe_manual_step, find_backup_rule
 from dwd.meta.core.control.backup_rules import Resumed
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.jobs.kinds import RunningJob
@@ -131,7 +131,7 @@ def manual_steps(source: Source, control: SavedControl) -> tuple[str, ...]:
 def _list_tasks(source: Source, control: SavedControl) -> Iterator[str]:
     spec, paths = source.spec, [record.path for record in control.records.records] if control.records else []
     if spec.connect:
-        paths = [path for path in paths if (rule := saved_kind(path)) and rule.resumed is not Resumed.ON_CONNECT]
+        paths = [path for path in paths if (rule := find_backup_rule(path)) and rule.resumed is not Resumed.ON_CONNECT]
     held = [paused_summary(paths)]
     if not spec.connect:
         held += [f"remote ({len(control.remotes):,})"] if control.remotes else []
@@ -146,7 +146,7 @@ def _list_tasks(source: Source, control: SavedControl) -> Iterator[str]:
         )
     else:
         yield from map(describe_manual_step, control.records.left_out)
-    if spec.is_of_latest:
+    if spec.restores_latest:
         yield (
             f"check that the old cluster backed up nothing after {format_stamp_time(source.view.stamp)}: an outdated "
             "copy of a repository also looks complete"

@@ -20,7 +20,7 @@ from dwd.features.backup.context import DrContext
 from dwd.features.backup.control import decrypt_record, iter_local_records
 from dwd.features.backup.core.control_kinds import PAUSED
 from dwd.features.backup.core.saved_control import SavedControl, SavedRecord
-from dwd.features.backup.saved_kinds import saved_kind
+from dwd.features.backup.saved_kinds import find_backup_rule
 from dwd.meta.core.control.backup_rules import Resumed, Saved
 from dwd.meta.core.control.records.commands import ABSENT, ListRecords, RecordRow, SetRecord, SetRecords
 from dwd.meta.jobs.kinds import RunningJob
@@ -36,7 +36,7 @@ async def restore_records(dr: DrContext, job: RunningJob, control: SavedControl)
     stamps = {created: row.created for created, row, owner in rows if row and row.owner == owner}
     for saved in control.records.records if control.records else ():
         record = replace(saved, path=saved.path.removeprefix(_PAUSED))
-        if (rule := saved_kind(record.path)) is None or (not rule.merged and await _is_present(dr, record)):
+        if (rule := find_backup_rule(record.path)) is None or (not rule.merged and await _is_present(dr, record)):
             continue
         if rule.merged:
             await job.control(SetRecord(path=record.path, body=record.body))
@@ -51,22 +51,22 @@ async def list_paused_records(dr: DrContext, when: Resumed | None = None) -> lis
     await dr.meta.refresh_view(deadline=dr.deadline())
     records = [decrypt_record(dr, row) async for row in iter_local_records(dr, PAUSED)]
     named = (replace(record, path=record.path.removeprefix(_PAUSED)) for record in records)
-    return [record for record in named if (rule := saved_kind(record.path)) and when in {None, rule.resumed}]
+    return [record for record in named if (rule := find_backup_rule(record.path)) and when in {None, rule.resumed}]
 
 
-async def resume(dr: DrContext, job: RunningJob, record: SavedRecord) -> None:
+async def resume_paused_record(dr: DrContext, job: RunningJob, record: SavedRecord) -> None:
     """Activates a paused record, unless operators have since created one of the same name."""
     await _add_if_absent(dr, job, record, SetRecord(path=_PAUSED + record.path, body=b""))
 
 
-async def discard(job: RunningJob, record: SavedRecord) -> None:
+async def discard_paused_record(job: RunningJob, record: SavedRecord) -> None:
     """Removes a paused record."""
     await job.control(SetRecord(path=_PAUSED + record.path, body=b""))
 
 
 def paused_summary(paths: Iterable[str]) -> str:
     """Counts by kind the records that come back paused, like "alert channel (2), schedule (1)"."""
-    rules = (saved_kind(path.removeprefix(_PAUSED)) for path in paths)
+    rules = (find_backup_rule(path.removeprefix(_PAUSED)) for path in paths)
     counts = Counter(rule.noun for rule in rules if rule and rule.resumed is not Resumed.AT_ONCE)
     return ", ".join(f"{noun} ({count:,})" for noun, count in counts.items())
 

@@ -81,7 +81,7 @@ class Settings:
                     f"named key {name} was in Vault and is disabled: see `dwctl keyring vault` and `enable`"
                 )
             yield from self.named_key(name, Standing.DISABLED if was_in_vault else status)
-        if self.with_accounts:
+        if self.restores_accounts:
             yield from self._restore_settings(control)
             for name, settings in control.deleted_buckets:
                 yield from self._restore_overrides(name, (pair for pair in settings if pair[0] in FRAMEWORKS))
@@ -91,7 +91,7 @@ class Settings:
             yield from () if self._spec.drill else self._restore_tokens(control)
         if self._spec.drill:
             self.notes.append("a drill does not restore access keys, tokens, access rules or frameworks")
-        known = {user.name for user in control.users} if self.with_accounts else set()
+        known = {user.name for user in control.users} if self.restores_accounts else set()
         for bucket in control.buckets:
             name = self._spec.bucket_for(bucket.name)
             row = self._view.bucket(name)
@@ -105,7 +105,7 @@ class Settings:
         yield from self._restore_remotes(control)
 
     @property
-    def with_accounts(self) -> bool:
+    def restores_accounts(self) -> bool:
         """Whether to restore accounts: they were requested, and no earlier attempt has restored them."""
         return self._spec.accounts and not self._source.earlier.accounts
 
@@ -121,7 +121,7 @@ class Settings:
             if self._view.remote(remote.row.name) is not None:
                 continue
             if self._spec.connect:
-                yield remote_command(self._dr, remote)
+                yield build_set_remote(self._dr, remote)
             else:
                 self.notes.append(f"remote {remote.row.name} is restored only with --connect")
 
@@ -305,11 +305,11 @@ class Settings:
         row = self._view.user(user.name)
         if row is None or self.is_new(row):
             return False
-        own = self._view.iam(Entity.USER, user.name)
+        own = self._view.iam_attributes(Entity.USER, user.name)
         return (row.admin, row.standing, own) != (user.admin, user.standing, dict(user.iam))
 
 
-def remote_command(dr: DrContext, saved: SavedRemote) -> SetRemote:
+def build_set_remote(dr: DrContext, saved: SavedRemote) -> SetRemote:
     """Returns the command that registers a saved remote, with its credentials encrypted for this cluster."""
     row, ring = saved.row, dr.ring.for_purpose(remote_keys.PURPOSE)
     return SetRemote(

@@ -72,7 +72,7 @@ class Source:
         """Returns the control state at the recovery point, with only the buckets in scope."""
         control = await asyncio.to_thread(from_json, SavedControl, await self.view.control())
         buckets = {bucket.name: bucket for bucket in control.buckets}
-        if following := await self.view.next_control():  # control is archived some seconds after it changed
+        if following := await self.view.read_next_control_state():  # control is archived some seconds after it changed
             for bucket in (await asyncio.to_thread(from_json, SavedControl, following)).buckets:
                 known = buckets.get(bucket.name)
                 if (known.created if known else 0) < bucket.created <= self.view.stamp:
@@ -159,7 +159,7 @@ class Source:
             return
         chooser = Chooser(self.spec)
         async for saved in self.view.versions(self.spec.scope, after=after):
-            for item in chooser.take(saved):
+            for item in chooser.feed_version(saved):
                 yield item
         for item in chooser.finish():
             yield item

@@ -12,14 +12,14 @@ from contextlib import suppress
 from dwd.base.errors import DwError, NotFound
 from dwd.base.ids import JobId
 from dwd.base.units import MIB
-from dwd.features.backup.catalogue.lookup import open_named
+from dwd.features.backup.catalogue.lookup import open_named_repo
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.repository.archive import FOR_EVER
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.view import View
 from dwd.features.backup.restore.attempts import RESTORES_MAX, list_open_restores
 from dwd.features.backup.restore.core.spec import parse_spec
-from dwd.features.backup.restore.history import Earlier, Restoration, record_of
+from dwd.features.backup.restore.history import Earlier, Restoration, read_restore_record
 from dwd.features.backup.restore.planner import BEGIN
 from dwd.features.backup.restore.source import Source, requested_view
 from dwd.runtime.budget import ByteBudget
@@ -37,7 +37,7 @@ class Sources:
         """The sources, keyed by job and by whether the job has already chosen its recovery point."""
 
     async def reader(self, repo: str) -> Reader:
-        return Reader(await open_named(self.dr, repo))
+        return Reader(await open_named_repo(self.dr, repo))
 
     async def get_source(self, job: JobId, arguments: Mapping[str, str]) -> Source:
         """Returns the job's source, opening it if needed. Opening continues even if the calling request gives up."""
@@ -85,7 +85,7 @@ class Sources:
                 spec = parse_spec(arguments)
                 view = await requested_view(await self.reader(spec.repo), spec)
                 return Source(self.dr, spec, view, job=JobId(0), started=FOR_EVER, earlier=Earlier())
-            source = await self.open(await record_of(self.dr, job), arguments)
+            source = await self.open(await read_restore_record(self.dr, job), arguments)
         except DwError as error:
             self._opened.pop((job, chosen), None)
             return error

@@ -27,7 +27,7 @@ from dwd.meta.core.shard.replication.commands import StageRemote
 from dwd.meta.core.shard.replication.queries import GetArrived
 from dwd.meta.core.shard.replication.rows import Content
 from dwd.meta.core.shard.resharding.commands import KEY_ELSEWHERE
-from dwd.meta.core.shard.restore.commands import PlaceVersions, StageSaved, VersionPlacement, staging_dot
+from dwd.meta.core.shard.restore.commands import PlaceVersions, StageSaved, VersionPlacement, make_staging_id
 from dwd.meta.jobs.kinds import LeaseLost
 from dwd.objects.at_rest import encryption_context
 from dwd.objects.core.headers import decode_if_extended
@@ -115,7 +115,7 @@ class VersionWriter:
 
     async def _stage(self, item: Item, target: Target, *, over: bool) -> None:
         job, row = self._source.job, self._row
-        dot = staging_dot(job, over=over)
+        dot = make_staging_id(job, over=over)
         query = GetArrived(bucket=row.name, slot=item.slot, dot=dot, list_sizes=item.content.list_sizes)
         arrived = await self._dr.meta.read_group(self._group(item), query, deadline=self._dr.deadline())
         left = (entry for entry in iter_block_offsets(item.saved) if entry[0] >= arrived.offset)
@@ -148,7 +148,7 @@ class VersionWriter:
     async def _store(self, target: Target, block: SavedBlock) -> StoredBlock:
         dr = self._dr
         async with self._budget.hold(block.length, deadline=dr.deadline(SLOW_LINK_SECONDS), line=self):
-            piece = await fetch(self._source, block)
+            piece = await fetch_saved_block(self._source, block)
             stored = await payload_codec.store_piece(dr.objects, target, piece, deadline=dr.deadline(BLOCK_SECONDS))
             self._uncommitted.add(stored)
         return stored
@@ -177,7 +177,7 @@ def encrypt_for_cluster(source: Source, row: BucketRow, item: Item) -> tuple[Con
     return payload_codec.import_content(source.keys, row, key, item.content), inline
 
 
-async def fetch(source: Source, block: SavedBlock) -> Piece:
+async def fetch_saved_block(source: Source, block: SavedBlock) -> Piece:
     """Reads a block from the repository. Raises Corrupt, and what its target raises."""
     data = await source.view.read_block(block)
     return Piece(
@@ -189,7 +189,7 @@ async def iter_key_items(source: Source, bucket: str, key: str) -> AsyncIterator
     """Yields the items of a saved key, a few at a time: it may have millions of versions."""
     chooser, batch = Chooser(source.spec), list[Item]()
     async for saved in source.view.versions_of(bucket, key):
-        batch += chooser.take(saved)
+        batch += chooser.feed_version(saved)
         if len(batch) >= VERSIONS_A_LOOK:
             yield batch
             batch = []

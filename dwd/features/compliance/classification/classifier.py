@@ -86,7 +86,7 @@ class Classifier:
         await self._context.meta.refresh_view(deadline=self._deadline())
         deleted = {record.name: record.value async for record in self._records.each() if record.name != ALL_BUCKETS}
         view = self._context.meta.view
-        existing = ((name, view.classification(name)) for name in view.buckets_with(CLASSIFICATION))
+        existing = ((name, view.classification(name)) for name in view.buckets_with_document(CLASSIFICATION))
         return (deleted if self._has_records() else {}) | dict(await run_in_steps(collect(existing, 16)))
 
     async def read_cluster_rules(self) -> Classification:
@@ -95,7 +95,7 @@ class Classifier:
             (await self._read_stored(ALL_BUCKETS)).value, (await self.read_classifications()).values()
         )
 
-    async def label(self, bucket: str, at: Selector, data_class: DataClass | None, *, lower: bool) -> list[Change]:
+    async def set_label(self, bucket: str, at: Selector, data_class: DataClass | None, *, lower: bool) -> list[Change]:
         """Sets or removes the class of the selected objects. Raises as `changes.apply_label` does."""
         _ = await self.read_classifications(bucket)  # refuses a name that is no bucket's
         cluster = await self.read_cluster_rules()
@@ -105,7 +105,7 @@ class Classifier:
 
         return await self._change([bucket], edit)
 
-    async def retain(self, bucket: str, retention: Retention, *, shorten: bool) -> list[Change]:
+    async def set_retention(self, bucket: str, retention: Retention, *, shorten: bool) -> list[Change]:
         """Sets a class's retention in one bucket, or in all.
 
         Raises SafetyRefused classification.shortening, and NotFound classification.nothing_classified.
@@ -124,7 +124,7 @@ class Classifier:
         buckets = await self._find_buckets(hold.data_class, bucket)
         return await self._change(buckets, lambda old: changes.with_hold(old, hold), everywhere=not bucket)
 
-    async def release(self, name: str) -> list[Change]:
+    async def release_hold(self, name: str) -> list[Change]:
         """Releases a legal hold everywhere. Raises NotFound classification.no_such_hold."""
         held = [
             bucket

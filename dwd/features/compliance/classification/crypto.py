@@ -12,7 +12,7 @@ from dwd.base.errors import PermissionDenied
 from dwd.base.formats.compliance import Framework
 from dwd.base.frozen import frozen
 from dwd.base.ids import stamp_ms
-from dwd.base.settings.frameworks import frameworks_of
+from dwd.base.settings.frameworks import enabled_frameworks
 from dwd.base.units import DAY_MS
 from dwd.cluster.keyring_rotation import rotated_unix_ms
 from dwd.meta.client import MetaClient
@@ -58,7 +58,7 @@ class KeyAges:
     def __init__(self, meta: MetaClient, clock: Clock, certificate: Callable[[], Life]) -> None:
         self._meta, self._clock, self._certificate = meta, clock, certificate
 
-    def oldest(self) -> Iterator[Age]:
+    def iter_oldest_ages(self) -> Iterator[Age]:
         """Yields the ages of the keyring and of the oldest working access key.
 
         Then yields the lifetime of this node's certificate, and the longest remaining validity of an operator's
@@ -93,7 +93,7 @@ class KeyAges:
         days = AGE_DAYS_MAX[KeyKind.ACCESS_KEY]
         if (self._clock.unix_ms() - stamp_ms(key.created)) // DAY_MS <= days:
             return
-        if Framework.ISO27001 in frameworks_of(self._meta.view.topology(), bucket):
+        if Framework.ISO27001 in enabled_frameworks(self._meta.view.topology(), bucket):
             message = f"this access key is older than the {days} days that the cryptography policy allows"
             raise PermissionDenied(KEY_TOO_OLD, message, hint=RENEWALS[KeyKind.ACCESS_KEY])
 

@@ -23,7 +23,7 @@ from dwd.base.formats.classification import Classes, DataClass, is_downgrade
 from dwd.base.formats.compliance import Framework
 from dwd.base.frozen import frozen
 from dwd.base.settings.declaration import Stored
-from dwd.base.settings.frameworks import frameworks_of
+from dwd.base.settings.frameworks import enabled_frameworks
 from dwd.base.units import KIB
 from dwd.features.compliance.classification.core.card_scanner import CardScanner
 from dwd.features.compliance.classification.core.detectors import SAMPLE_BYTES, detect
@@ -59,12 +59,12 @@ _NONE = WriteRules()
 
 
 def write_rules_of(stored: Stored, bucket: str) -> WriteRules:
-    frameworks = frameworks_of(stored, bucket)
+    frameworks = enabled_frameworks(stored, bucket)
     rules = WriteRules(
         needs_class=Framework.SOC2 in frameworks,
         refuses_cards=Framework.PCI in frameworks,
-        allowed=ALLOWED_NUMBERS.of(stored, bucket=bucket) or (),
-        detect_percent=DETECT_PERCENT.of(stored, bucket=bucket),
+        allowed=ALLOWED_NUMBERS.effective_value(stored, bucket=bucket) or (),
+        detect_percent=DETECT_PERCENT.effective_value(stored, bucket=bucket),
     )
     return _NONE if rules == _NONE else rules
 
@@ -117,7 +117,7 @@ class WriteScreen:
         scanner = CardScanner(self._rules_of(bucket).allowed)
         async for edge in edges:
             if edge is None:
-                scanner.skip()
+                scanner.mark_gap()
             else:
                 _reject_card_number(scanner.feed(edge), "content")
         _reject_card_number(scanner.end(), "content")
@@ -193,7 +193,7 @@ class _ScannedBody(_InspectedBody):
     async def chunks(self) -> AsyncGenerator[Buffer, None]:
         scanner, loop, on_loop = self._scanner, asyncio.get_running_loop(), 0
         if self._part:
-            scanner.skip()
+            scanner.mark_gap()
         async with aclosing(self._body.chunks()) as chunks:
             async for chunk in chunks:
                 on_loop += len(chunk)  # small chunks can follow each other without a turn of the loop between them

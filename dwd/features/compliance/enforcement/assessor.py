@@ -27,7 +27,7 @@ from dwd.features.compliance.enforcement.core.catalogue import checks_of, violat
 from dwd.features.compliance.enforcement.core.history import CONFIRM_MS, GAP_MS, NOT_ENABLED, CheckStatus, ScopeStatus
 from dwd.features.compliance.enforcement.core.switches import describe_scope
 from dwd.features.compliance.enforcement.floors import find_unmet_floors
-from dwd.features.compliance.enforcement.guards import switches_of
+from dwd.features.compliance.enforcement.guards import get_enabled_frameworks
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.records import Kept
@@ -84,7 +84,9 @@ class Assessor:
                 await self._check_status(check, scope, before.get(check), test=test)
                 for check in checks_of(scope.framework)
             ]
-            if scope not in switches_of(self._meta.view).scopes:  # it was disabled meanwhile, so nothing was refused
+            if (
+                scope not in get_enabled_frameworks(self._meta.view).scopes
+            ):  # it was disabled meanwhile, so nothing was refused
                 return ScopeStatus(scope=scope, looked_ms=self._clock.unix_ms(), standings=())
             try:
                 return await self._save_status(scope, old, statuses)
@@ -105,7 +107,7 @@ class Assessor:
                 await self.store.write(scope, old, None)
                 self._logged.pop(scope, None)
                 self._log_gap(old, now)
-                for status in old.value.current(now):
+                for status in old.value.statuses_at(now):
                     self._audit.note(
                         replace(
                             _build_audit_event(STATE_CHANGED, status, now),
@@ -143,7 +145,7 @@ class Assessor:
         Reports compare the history with the audit log, so both must show the gap.
         """
         if old is not None:
-            for previous, current in zip(old.value.standings, old.value.current(now_ms), strict=True):
+            for previous, current in zip(old.value.standings, old.value.statuses_at(now_ms), strict=True):
                 if current.state is not previous.state:
                     self._audit.note(
                         replace(
@@ -197,7 +199,7 @@ def _status_from_finding(check: CheckId, scope: Scope, finding: CheckFinding) ->
 
 
 def _by_check(record: Kept[ScopeStatus] | None, now_ms: int) -> dict[CheckId, CheckStatus]:
-    return {status.check: status for status in record.value.current(now_ms)} if record else {}
+    return {status.check: status for status in record.value.statuses_at(now_ms)} if record else {}
 
 
 def _with_since(new: CheckStatus, before: Mapping[CheckId, CheckStatus], now_ms: int) -> CheckStatus:

@@ -25,9 +25,9 @@ from dwd.features.compliance.enforcement.core.history import (
     Entry,
     ScopeStatus,
     StatePeriod,
-    entries_between,
+    build_history_entries,
+    not_assessed_status,
     periods_of,
-    unassessed,
     worst,
 )
 from dwd.meta.client import MetaClient
@@ -57,10 +57,10 @@ class CheckStore:
 
     def find_cached(self, scope: Scope) -> Kept[ScopeStatus] | None:
         """Returns the local copy of the scope's status."""
-        return next(iter(self._statuses.read_local(self._meta.view, folder_of(scope))), None)
+        return next(iter(self._statuses.read_local(self._meta.view, scope_record_prefix(scope))), None)
 
     async def find(self, scope: Scope) -> Kept[ScopeStatus] | None:
-        return await self._statuses.find(folder_of(scope))
+        return await self._statuses.find(scope_record_prefix(scope))
 
     async def statuses(self, prefix: str = "") -> list[ScopeStatus]:
         return [record.value async for record in self._statuses.each(prefix)]
@@ -69,8 +69,8 @@ class CheckStore:
         self, scope: Scope, old: Kept[ScopeStatus] | None, new: ScopeStatus | None, *events: RecordEvent
     ) -> None:
         """Replaces the status; None closes the scope. Raises Conflict meta.record_changed after a concurrent write."""
-        folder, now = folder_of(scope), new.looked_ms if new else self._clock.unix_ms()
-        entries = entries_between(old.value if old else None, new, now)
+        folder, now = scope_record_prefix(scope), new.looked_ms if new else self._clock.unix_ms()
+        entries = build_history_entries(old.value if old else None, new, now)
         records = (
             SetRecord(
                 path=f"{STATUSES}/{folder}", body=to_json(new) if new else b"", expected=old.revision if old else ABSENT
@@ -86,7 +86,7 @@ class CheckStore:
         await self.find(scope)
 
     async def trim(self, scope: Scope) -> None:
-        await self._entries.trim(ENTRIES_KEPT, prefix=folder_of(scope))
+        await self._entries.trim(ENTRIES_KEPT, prefix=scope_record_prefix(scope))
 
     async def read_check_statuses(self, scope: Scope) -> tuple[CheckStatus, ...]:
         """Returns the current status of every check of the scope's framework.
@@ -94,9 +94,12 @@ class CheckStore:
         If the scope names no bucket, each check has the worst state that it has in any enabled scope.
         """
         now = self._clock.unix_ms()
-        results = [result for status in await self._find_relevant_statuses(scope) for result in status.current(now)]
+        results = [result for status in await self._find_relevant_statuses(scope) for result in status.statuses_at(now)]
         return tuple(
-            worst([result for result in results if result.check is check] or [unassessed(check, scope, NOT_ENABLED)])
+            worst(
+                [result for result in results if result.check is check]
+                or [not_assessed_status(check, scope, NOT_ENABLED)]
+            )
             for check in checks_of(scope.framework)
         )
 
@@ -121,7 +124,7 @@ class CheckStore:
         The result is never earlier than the oldest retained history entry.
         """
         since = 0
-        async for record in self._entries.each(folder_of(scope)):
+        async for record in self._entries.each(scope_record_prefix(scope)):
             since = (since or record.value.at_ms) if record.value.marks or record.value.gap else 0
             await asyncio.sleep(0)
         return since
@@ -148,11 +151,11 @@ class CheckStore:
                 timelines[folder].insert(0, Entry(at_ms=from_ms, gap=True))
         for status in await self._find_relevant_statuses(scope):
             if status.is_stale(self._clock.unix_ms()):
-                timelines[folder_of(status.scope)].append(Entry(at_ms=status.looked_ms + 1, gap=True))
+                timelines[scope_record_prefix(status.scope)].append(Entry(at_ms=status.looked_ms + 1, gap=True))
         return timelines
 
 
-def folder_of(scope: Scope) -> str:
+def scope_record_prefix(scope: Scope) -> str:
     return f"{scope.framework}/{scope.bucket or CLUSTER}/"
 
 
@@ -161,4 +164,8 @@ def _prefixes(scope: Scope) -> tuple[str, ...]:
 
     For a bucket, these cover the bucket and the cluster. For the cluster, they also cover every bucket.
     """
-    return (folder_of(scope), folder_of(Scope(framework=scope.framework))) if scope.bucket else (f"{scope.framework}/",)
+    return (
+        (scope_record_prefix(scope), scope_record_prefix(Scope(framework=scope.framework)))
+        if scope.bucket
+        else (f"{scope.framework}/",)
+    )

@@ -16,7 +16,7 @@ from dwd.base.limits import CALL_SECONDS
 from dwd.features.compliance.enforcement.core.grants import Grant, Holder, Need, Purpose
 from dwd.features.compliance.enforcement.core.switches import Guard, Switches, refusal
 from dwd.features.compliance.enforcement.grant_store import GrantStore
-from dwd.features.compliance.enforcement.guards import switches_of
+from dwd.features.compliance.enforcement.guards import get_enabled_frameworks
 from dwd.features.compliance.enforcement.safeguards import Safeguards, require_encrypted
 from dwd.features.compliance.enforcement.sessions import SIGN_IN_HEADER, Sessions
 from dwd.features.compliance.metrics import REFUSED
@@ -63,7 +63,7 @@ class Enforcer:
 
     def check(self, request: Request) -> Awaitable[None] | None:
         """Raises PermissionDenied for a forbidden request, or returns an awaitable that finishes the check."""
-        switches = switches_of(self._view)
+        switches = get_enabled_frameworks(self._view)
         if not switches.scopes:
             return None
         guard = switches.checks_for(request.bucket)

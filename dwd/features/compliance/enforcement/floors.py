@@ -44,7 +44,7 @@ class Floor:
         return f"{self.setting.name} must be {side}{self.setting.kind.show(self.bound)}"
 
     def is_met(self, stored: Stored) -> bool:
-        return self.suffices(self.setting.of(stored), self.bound)
+        return self.suffices(self.setting.effective_value(stored), self.bound)
 
 
 FLOORS = (

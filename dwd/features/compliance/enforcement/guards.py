@@ -11,7 +11,7 @@ from dwd.objects.s3protocol.signing import sigv2_error
 _last: list[tuple[Topology | None, Switches]] = [(None, Switches({}))]
 
 
-def switches_of(view: ControlView) -> Switches:
+def get_enabled_frameworks(view: ControlView) -> Switches:
     """Returns the enabled frameworks, cached until the topology changes. Without control state, none is enabled."""
     topology = view.topology_or_none()
     if topology is not _last[0][0]:
@@ -20,7 +20,7 @@ def switches_of(view: ControlView) -> Switches:
 
 
 def is_under_a_framework(view: ControlView, bucket: str) -> bool:
-    return bool(switches_of(view).checks_for(bucket))
+    return bool(get_enabled_frameworks(view).checks_for(bucket))
 
 
 def refuse_signature_v2(view: ControlView, request: Request) -> None:

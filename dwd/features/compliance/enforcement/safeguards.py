@@ -15,7 +15,7 @@ from dwd.features.backup.schedules import schedules
 from dwd.features.compliance.enforcement.core.grants import Need
 from dwd.features.compliance.enforcement.core.switches import Guard, Switches, describe_scope, refusal
 from dwd.features.compliance.enforcement.grant_store import GrantStore
-from dwd.features.compliance.enforcement.guards import switches_of
+from dwd.features.compliance.enforcement.guards import get_enabled_frameworks
 from dwd.features.drills.watch import SCHEDULES
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.rows import BucketRow, Encryption
@@ -71,17 +71,17 @@ class Safeguards:
                     CheckId.EGRESS, scope.framework, f"the framework protects {source}, but not the target", hint=hint
                 )
 
-    def policies_of(self, bucket: str) -> Iterator[tuple[str, str]]:
+    def backup_policies_covering(self, bucket: str) -> Iterator[tuple[str, str]]:
         """Yields (name, repository) for each policy that covers the whole bucket, or with "" the whole cluster."""
         for policy in self._policies.read_local(self._view):
             if policy.value.scope.bucket in {"", bucket} and not policy.value.scope.prefix:
                 yield policy.name, policy.value.repo
 
-    def drills(self) -> list[str]:
+    def list_scheduled_drills(self) -> list[str]:
         """Returns the scenarios that are drilled on a schedule."""
         return [entry.name.removeprefix(SCHEDULES) for entry in self._schedules.read_local(self._view, SCHEDULES)]
 
-    def missing_grant(self, job: JobRow) -> str:
+    def describe_missing_grant(self, job: JobRow) -> str:
         """Describes the grant that a job must wait for, because the person who started the job no longer has it.
 
         Returns an empty string if the job may continue.
@@ -92,7 +92,7 @@ class Safeguards:
         starter = Request(door=Interface.GRPC, who=job.asked_by, credential=name)
         try:
             for access in job_accesses(job.kind, {argument.name: argument.value for argument in job.arguments}):
-                self._require_grant(starter, *access, switches_of(self._view))
+                self._require_grant(starter, *access, get_enabled_frameworks(self._view))
         except PermissionDenied as error:
             return f"a grant for {job.asked_by}, who started the job: {error.message}"
         return ""
@@ -158,14 +158,14 @@ class Safeguards:
     def _protect_last_policy(self, request: Request, switches: Switches) -> None:
         message: Any = request.message
         for scope in switches.scopes_requiring(CheckId.BACKUPS):
-            if _is_last(request, message.name, [name for name, _ in self.policies_of(scope.bucket)]):
+            if _is_last(request, message.name, [name for name, _ in self.backup_policies_covering(scope.bucket)]):
                 what = f"{message.name} is the last backup policy that covers {describe_scope(scope)}"
                 raise refusal(CheckId.BACKUPS, scope.framework, what, hint="create another policy first")
 
     def _protect_last_drill(self, request: Request, switches: Switches) -> None:
         message: Any = request.message
         framework = switches.anywhere.get(CheckId.DRILLS)
-        if framework and not message.cron and _is_last(request, message.scenario, self.drills()):
+        if framework and not message.cron and _is_last(request, message.scenario, self.list_scheduled_drills()):
             what = f"{message.scenario} is the last scheduled drill"
             raise refusal(CheckId.DRILLS, framework, what, hint="schedule another drill first")
 

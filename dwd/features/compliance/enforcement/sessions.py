@@ -55,7 +55,7 @@ class Sessions:
 
     @property
     def limit_ms(self) -> int:
-        return LOGOFF.of(self._meta.view.topology()) * 1_000
+        return LOGOFF.effective_value(self._meta.view.topology()) * 1_000
 
     def record_activity(self, subject: str, framework: Framework) -> Awaitable[None] | None:
         """Records activity.

@@ -17,7 +17,7 @@ from dwd.base.ids import CONTROL_GROUP, NodeId, Stamp, hex_id, parse_hex_id
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.settings.keys import split_key
 from dwd.base.settings.proposal import Texts
-from dwd.base.units import first_few
+from dwd.base.units import join_first_few
 from dwd.features.compliance.enforcement.check_store import STATUSES
 from dwd.features.compliance.enforcement.core.baseline import (
     Baseline,
@@ -150,7 +150,7 @@ class SettingsWatch:
             {key: text for key, text in expected.texts().items() if split_key(key)[0] in self._names}, stored
         )
         if keys:
-            return f"{first_few(keys, 3)} was edited directly in the database"
+            return f"{join_first_few(keys, 3)} was edited directly in the database"
         return REPAIRED if self._repairs.is_recent() else ""
 
     def _is_setting(self, row: SettingRow) -> bool:

@@ -10,7 +10,7 @@ from dwd.features.compliance.enforcement.check_store import STATUSES
 from dwd.features.compliance.enforcement.core.history import ScopeStatus
 from dwd.features.compliance.enforcement.core.switches import Switches
 from dwd.features.compliance.enforcement.grant_store import GrantStore
-from dwd.features.compliance.enforcement.guards import switches_of
+from dwd.features.compliance.enforcement.guards import get_enabled_frameworks
 from dwd.features.compliance.enforcement.sessions import Sessions
 from dwd.features.compliance.enforcement.settings_watch import SettingsWatch
 from dwd.meta.client import MetaClient
@@ -41,14 +41,16 @@ class ComplianceWorker:
 
     async def work(self) -> Progress:
         view = self._meta.view
-        if not self._meta.leads(CONTROL_GROUP) or not (switches_of(view).scopes or view.has_records(STATUSES)):
+        if not self._meta.leads(CONTROL_GROUP) or not (
+            get_enabled_frameworks(view).scopes or view.has_records(STATUSES)
+        ):
             self._left, self.violations = [], {}
             return Progress.IDLE
         if not self._left:
             self.violations = {
                 status.scope: _count_violations(status) for status in await self._assessor.store.statuses()
             }
-            self._left = list(dict.fromkeys((*switches_of(view).scopes, *self.violations)))
+            self._left = list(dict.fromkeys((*get_enabled_frameworks(view).scopes, *self.violations)))
             await self._sweep()
         if self._left:
             await self._settle(self._left.pop())
@@ -59,7 +61,7 @@ class ComplianceWorker:
 
         A framework that was disabled by a direct database edit is recorded as violated instead.
         """
-        if scope in switches_of(self._meta.view).scopes:
+        if scope in get_enabled_frameworks(self._meta.view).scopes:
             if scope not in self.violations:  # it has no status, so the API never enabled it here
                 await self._watch.finish_enabling(scope)
             self.violations[scope] = _count_violations(await self._assessor.assess(scope))

@@ -11,9 +11,9 @@ from dataclasses import replace
 
 from dwd.base.clock import Clock
 from dwd.base.errors import NotFound
-from dwd.base.ids import stamp_of
+from dwd.base.ids import stamp_from_unix_ms
 from dwd.base.limits import CALL_SECONDS
-from dwd.base.units import first_few
+from dwd.base.units import join_first_few
 from dwd.features.compliance.enforcement.grant_store import GrantStore
 from dwd.features.compliance.reports.core.reviews import EVERYONE, Entry
 from dwd.meta.client import MetaClient
@@ -114,7 +114,7 @@ class Holders:
                 await asyncio.sleep(0)
         for holder, buckets in with_acls.items():  # it comes first, so that RIGHTS_MAX never hides it
             effect = "make objects public" if holder == EVERYONE else "give other users access"
-            granted[holder].insert(0, f"not reviewed: object ACLs may {effect} in {first_few(buckets)}")
+            granted[holder].insert(0, f"not reviewed: object ACLs may {effect} in {join_first_few(buckets)}")
         async for _, grant in self._access.grants.each():
             if not grant.is_over(self._clock.unix_ms()):
                 right = f"{grant.bucket}/{grant.prefix}: {grant.role} for {grant.purpose} via grant"
@@ -153,7 +153,7 @@ def _describe_operator(row: OperatorRow, scope: Sequence[str]) -> Entry:
 
 
 def _describe_user(row: UserRow, view: ControlView) -> Entry:
-    iam_record = view.iam(Entity.USER, row.name)
+    iam_record = view.iam_attributes(Entity.USER, row.name)
     rights = (
         *(("admin of all buckets",) if row.admin else ()),
         *(f"policy {name}" for name in Entity.POLICY.list_referenced(iam_record)),
@@ -167,17 +167,17 @@ def _describe_user(row: UserRow, view: ControlView) -> Entry:
 
 
 def _format_policies(view: ControlView, kind: Entity, name: str) -> str:
-    policies = ", ".join(Entity.POLICY.list_referenced(view.iam(kind, name))) or "none"
+    policies = ", ".join(Entity.POLICY.list_referenced(view.iam_attributes(kind, name))) or "none"
     return f"{kind.label} {name} with the policies {policies}"
 
 
 def _describe_role(view: ControlView, name: str) -> Entry:
-    role = view.iam(Entity.ROLE, name)
+    role = view.iam_attributes(Entity.ROLE, name)
     trusted = (
         f"assumed by tokens of {provider} with {role.get(CLAIMS)}" for provider in Entity.PROVIDER.list_referenced(role)
     )
     policies = (f"policy {policy}" for policy in Entity.POLICY.list_referenced(role))
-    return Entry(holder=ROLE + name, created=stamp_of(int(role[CREATED])), rights=(*trusted, *policies))
+    return Entry(holder=ROLE + name, created=stamp_from_unix_ms(int(role[CREATED])), rights=(*trusted, *policies))
 
 
 def _describe_token(row: ApiTokenRow) -> Entry:
@@ -205,7 +205,7 @@ def _list_grants(bucket: str, rules: BucketRules) -> Iterator[tuple[str, str]]:
         if statement.allows:
             principals, actions = (
                 statement.principals,
-                first_few(sorted(action.label for action in statement.actions), 3),
+                join_first_few(sorted(action.label for action in statement.actions), 3),
             )
             holders = (
                 [EVERYONE] if principals.everyone or principals.others else list(map(_to_holder, principals.users))

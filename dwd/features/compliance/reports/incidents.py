@@ -21,7 +21,7 @@ from dwd.base.ids import event_name
 from dwd.base.json_form import to_json
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.numbers import parse_number
-from dwd.base.units import first_few
+from dwd.base.units import join_first_few
 from dwd.features.compliance.enforcement.core.catalogue import violation
 from dwd.features.compliance.reports.core import incidents as rules
 from dwd.features.compliance.reports.core.incidents import CLOSED, Change, Incident, Timeline, TimelineEntry
@@ -56,7 +56,7 @@ class Incidents:
 
     async def open(self, title: str, change: Change, *, began_ms: int, by: str) -> Incident:
         """Opens an incident under the next number. Raises InvalidArgument, AlreadyExists, Conflict."""
-        title = rules.check_line(title, "the title", rules.TITLE_CHARACTERS_MAX)
+        title = rules.sanitize_line(title, "the title", rules.TITLE_CHARACTERS_MAX)
         now_ms = self._clock.unix_ms()
         if not title.strip():
             raise InvalidArgument(
@@ -134,12 +134,12 @@ class Incidents:
     async def probe(self, _scope: Scope) -> CheckFinding | None:
         """Reports open incidents without a recent update, for the check operations.incidents."""
         view = self._meta.view
-        oldest_ms = self._clock.unix_ms() - INCIDENT_SILENCE.of(view.topology()) * 1000
+        oldest_ms = self._clock.unix_ms() - INCIDENT_SILENCE.effective_value(view.topology()) * 1000
         silent = [record.value.id for record in self._open.read_local(view) if record.value.updated_unix_ms < oldest_ms]
         if not silent:
             return None
         hint = f"add an update with `dwctl incident update {silent[0]} --note TEXT`"
-        return violation(f"no recent update on open incident {first_few(silent)}", hint)
+        return violation(f"no recent update on open incident {join_first_few(silent)}", hint)
 
     async def self_test(self, _scope: Scope) -> str:
         """Checks that closing an incident without a cause is rejected.

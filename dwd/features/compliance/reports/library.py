@@ -9,7 +9,7 @@ from typing import Any
 
 from dwd.base.formats.compliance import CheckId, Framework
 from dwd.features.compliance.reports.core.controls import Catalogue, Control, Evidence, Implementation, Library
-from dwd.runtime.pinned_package import read_data
+from dwd.runtime.pinned_package import read_package_file
 
 
 @cache
@@ -51,4 +51,4 @@ def _freeze_lists(row: Mapping[str, Any]) -> dict[str, Any]:
 def _read(name: str) -> Any:
     import yaml  # noqa: PLC0415 - a node that makes no report never loads it
 
-    return yaml.safe_load(read_data(Path(__file__).with_name("catalogues") / f"{name}.yaml"))
+    return yaml.safe_load(read_package_file(Path(__file__).with_name("catalogues") / f"{name}.yaml"))

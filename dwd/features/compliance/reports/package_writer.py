@@ -68,7 +68,7 @@ async def stream_zip_package(
     yield (await sign(SEAL_PREFIX + writer.sink.digest.digest())).hex().encode()
 
 
-def member_of(name: str, content: bytes, *samples: Sample) -> Member:
+def member_from_bytes(name: str, content: bytes, *samples: Sample) -> Member:
     """Returns a member whose content is already in memory."""
 
     async def stream() -> AsyncGenerator[bytes, None]:

@@ -21,9 +21,9 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, ClusterId
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.numbers import parse_number
-from dwd.base.units import DAY_SECONDS, counted, first_few, format_time
+from dwd.base.units import DAY_SECONDS, counted, format_time, join_first_few
 from dwd.features.audit.recording.ports import AuditLog
-from dwd.features.compliance.reports.core.incidents import check_line
+from dwd.features.compliance.reports.core.incidents import sanitize_line
 from dwd.features.compliance.reports.core.reviews import (
     UNDECIDED,
     UNSETTLED,
@@ -125,7 +125,7 @@ class Reviews:
 
         Returns the review and the entries of these holders. Raises NotFound, Conflict, InvalidArgument.
         """
-        note = check_line(note, "the note", NOTE_CHARACTERS_MAX)
+        note = sanitize_line(note, "the note", NOTE_CHARACTERS_MAX)
         head = await self._find_open_head()
         pages = await self._read_pages(head)
         chosen = _select_undecided(_flatten_pages(pages), holders, Decision.ATTESTED)
@@ -136,7 +136,7 @@ class Reviews:
 
     async def expire(self, holders: frozenset[str], *, note: str, by: str) -> tuple[Review, list[Entry]]:
         """Revokes the holders' access immediately. Raises SafetyRefused, or the errors of `attest`."""
-        note = check_line(note, "the note", NOTE_CHARACTERS_MAX)
+        note = sanitize_line(note, "the note", NOTE_CHARACTERS_MAX)
         if not holders:
             raise InvalidArgument("review.nobody", "no holder specified", hint="specify a holder, such as user/alice")
         head = await self._find_open_head()
@@ -270,7 +270,9 @@ def _select_undecided(entries: Sequence[Entry], holders: Collection[str], *repea
     """
     if unknown := set(holders) - {entry.holder for entry in entries}:
         hint = "use the names shown by `dwctl compliance review list`, such as user/alice"
-        raise NotFound("review.no_holder", f"the review does not include {first_few(sorted(unknown))[:200]}", hint=hint)
+        raise NotFound(
+            "review.no_holder", f"the review does not include {join_first_few(sorted(unknown))[:200]}", hint=hint
+        )
     for entry in entries:
         if entry.holder in holders and entry.decision not in {*UNDECIDED, *repeated}:
             hint = "change the access directly with `dwctl user`, `dwctl operator` or `dwctl token`"
@@ -302,7 +304,7 @@ class ReviewWatch:
         return Progress.IDLE
 
     async def probe(self, _scope: Scope) -> CheckFinding | None:
-        interval_ms = REVIEW_INTERVAL.of(self._meta.view.topology()) * 1000
+        interval_ms = REVIEW_INTERVAL.effective_value(self._meta.view.topology()) * 1000
         return check_review_schedule(self._reviews.list_local(), interval_ms=interval_ms, now_ms=self._clock.unix_ms())
 
     async def self_test(self, _scope: Scope) -> str:

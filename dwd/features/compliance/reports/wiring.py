@@ -28,5 +28,5 @@ def build_review_watch(context: FeatureContext) -> ReviewWatch:
     return ReviewWatch(reviews_of(context), context.meta, context.clock, context.cluster)
 
 
-def workers(context: FeatureContext) -> tuple[ReviewWatch]:
+def build_review_workers(context: FeatureContext) -> tuple[ReviewWatch]:
     return (build_review_watch(context),)

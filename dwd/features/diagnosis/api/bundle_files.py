@@ -16,7 +16,7 @@ from dwd.base.ids import NodeId
 from dwd.base.json_form import to_json
 from dwd.base.units import MIB
 from dwd.features.context import FeatureContext
-from dwd.features.diagnosis.api.links import name_of, neighbours, ping, stub_of
+from dwd.features.diagnosis.api.links import choose_peers_to_probe, diagnosis_stub_for, name_of, ping
 from dwd.features.diagnosis.core.checks.nodes import SETTINGS
 from dwd.features.diagnosis.installation import LOOK_SECONDS, examiner
 from dwd.features.diagnosis.points import MACHINE_FACTS
@@ -39,7 +39,7 @@ TASKS_MAX = 5_000
 async def fetch_bundle_file(context: FeatureContext, node: NodeId, name: str) -> pb.Piece:
     """Builds the file locally, or fetches it from `node`. Raises NotFound and RPC errors."""
     if node != context.node:
-        stub = stub_of(context, node, ChannelKind.URGENT if name == MACHINE else ChannelKind.BULK)
+        stub = diagnosis_stub_for(context, node, ChannelKind.URGENT if name == MACHINE else ChannelKind.BULK)
         return await call(stub.GetPiece, pb.GetPieceRequest(name=name), seconds=PIECE_SECONDS, mutation=False)
     if name not in _MAKERS:
         raise NotFound(
@@ -52,7 +52,7 @@ async def fetch_bundle_file(context: FeatureContext, node: NodeId, name: str) ->
 
 
 async def _dump_machine(context: FeatureContext) -> bytes:
-    peers = neighbours(context, CALLED_MAX)
+    peers = choose_peers_to_probe(context, CALLED_MAX)
     machine, errors = await asyncio.gather(
         examiner(context).examine(context.clock), asyncio.gather(*(_probe_peer(context, row) for row in peers))
     )

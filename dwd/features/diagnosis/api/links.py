@@ -34,7 +34,7 @@ async def collect_links(context: FeatureContext) -> pb.ShowLinksReply:
             if row.node == context.node:
                 links = await probe_local_links(context)
             else:
-                stub = stub_of(context, row.node)
+                stub = diagnosis_stub_for(context, row.node)
                 links = await call(stub.GetLinks, pb.GetLinksRequest(), seconds=ASK_SECONDS, mutation=False)
         except DwError as error:
             links = pb.NodeLinks(error=error.message)
@@ -47,7 +47,7 @@ async def collect_links(context: FeatureContext) -> pb.ShowLinksReply:
 
 async def probe_local_links(context: FeatureContext) -> pb.NodeLinks:
     """Tests the routes of this node."""
-    peers = {row.node for row in neighbours(context, TESTED_MAX)}
+    peers = {row.node for row in choose_peers_to_probe(context, TESTED_MAX)}
 
     async def test_link(peer: NodeId) -> pb.NodeLink:
         route = await context.routes.probe_node(peer) if peer in peers else detours[peer]
@@ -68,12 +68,14 @@ def name_of(context: FeatureContext, node: NodeId) -> str:
     return hex_id(node) if row is None else row.name
 
 
-def stub_of(context: FeatureContext, node: NodeId, lane: ChannelKind = ChannelKind.URGENT) -> DiagnosisAsyncStub:
+def diagnosis_stub_for(
+    context: FeatureContext, node: NodeId, lane: ChannelKind = ChannelKind.URGENT
+) -> DiagnosisAsyncStub:
     """Returns a Diagnosis client for the node. Raises NotFound if its address is unknown."""
     return diagnosis_pb2_grpc.DiagnosisStub(context.channels.to(node, lane))
 
 
-def neighbours(context: FeatureContext, most: int) -> list[NodeRow]:
+def choose_peers_to_probe(context: FeatureContext, most: int) -> list[NodeRow]:
     """Returns up to `most` nodes that follow this node in a ring ordered by ID.
 
     Each node is therefore probed by as many nodes as it probes.
@@ -85,5 +87,5 @@ def neighbours(context: FeatureContext, most: int) -> list[NodeRow]:
 
 async def ping(context: FeatureContext, node: NodeId, load: bytes = b"") -> None:
     """Pings a node, over the bulk channel if there is a payload. Raises DwError."""
-    stub = stub_of(context, node, ChannelKind.BULK if load else ChannelKind.URGENT)
+    stub = diagnosis_stub_for(context, node, ChannelKind.BULK if load else ChannelKind.URGENT)
     _ = await call(stub.Ping, pb.PingRequest(load=load), seconds=PEER_SECONDS, mutation=False)

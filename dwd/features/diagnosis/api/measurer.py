@@ -17,7 +17,7 @@ from dwd.base.ids import NodeId
 from dwd.base.limits import CHUNK_BYTES
 from dwd.features.context import FeatureContext
 from dwd.features.diagnosis import benchmarks
-from dwd.features.diagnosis.api.links import neighbours, ping, stub_of
+from dwd.features.diagnosis.api.links import choose_peers_to_probe, diagnosis_stub_for, ping
 from dwd.features.diagnosis.core import normal
 from dwd.features.diagnosis.core.normal import Figure, Part
 from dwd.features.diagnosis.installation import examiner
@@ -53,7 +53,7 @@ class Measurer:
         if part not in set(Part):
             raise InvalidArgument("diagnosis.no_part", f"unknown benchmark {part[:64]!r}", hint=", ".join(Part))
         if node != self._context.node:
-            stub, seconds = stub_of(self._context, node), PART_SECONDS + TARGET_SECONDS + PEER_SECONDS
+            stub, seconds = diagnosis_stub_for(self._context, node), PART_SECONDS + TARGET_SECONDS + PEER_SECONDS
             await ping(self._context, node)  # fails within seconds if the node hangs
             return await call(stub.MeasurePart, pb.MeasurePartRequest(part=part), seconds=seconds, mutation=False)
         if self._measuring:
@@ -88,7 +88,8 @@ class Measurer:
                 }
             case Part.NETWORK:
                 return {
-                    row.name: partial(self._measure_link, row.node, row.name) for row in neighbours(context, PEERS_MAX)
+                    row.name: partial(self._measure_link, row.node, row.name)
+                    for row in choose_peers_to_probe(context, PEERS_MAX)
                 }
             case Part.CODEC:
                 return {

@@ -25,7 +25,7 @@ from dwd.features.alerting.wiring import alert_service
 from dwd.features.context import FeatureContext
 from dwd.features.diagnosis.api import bundle_files, links, sources
 from dwd.features.diagnosis.api.bundle_files import PIECE_SECONDS
-from dwd.features.diagnosis.api.links import stub_of
+from dwd.features.diagnosis.api.links import diagnosis_stub_for
 from dwd.features.diagnosis.api.measurer import Measurer
 from dwd.features.diagnosis.core.doctor import Result, all_checks, evaluate_checks
 from dwd.features.diagnosis.core.facts import Facts, Source
@@ -120,7 +120,7 @@ async def _fetch_traffic(context: FeatureContext, node: NodeId) -> pb.NodeTraffi
     if node == context.node:
         return await read_local_traffic(context)
     try:
-        stub = stub_of(context, node)
+        stub = diagnosis_stub_for(context, node)
         return await call(stub.GetTraffic, pb.GetTrafficRequest(), seconds=PEER_SECONDS, mutation=False)
     except DwError:
         return None

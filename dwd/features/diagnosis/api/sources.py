@@ -18,8 +18,8 @@ from dwd.api.admin.rpc.status import cluster_status
 from dwd.api.admin.rpc.workers import list_workers
 from dwd.base.ids import hex_id, job_name, stamp_ms
 from dwd.base.json_form import from_json
-from dwd.base.units import DAY_MS, first_few, natural_sort_key
-from dwd.blocks.placement.core.choice import choose
+from dwd.base.units import DAY_MS, join_first_few, natural_sort_key
+from dwd.blocks.placement.core.choice import choose_profile
 from dwd.blocks.placement.goals import policy_of
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
 from dwd.cluster.survival.core.goals import GoalState
@@ -220,11 +220,11 @@ async def read_worker_facts(context: FeatureContext) -> Addition:
 async def control(context: FeatureContext) -> Addition:
     """Reads facts from this node's copy of the control group, which works without a quorum."""
     view = context.meta.view
-    domains, tier, topology = profiles.domains(context), profiles.tier(context), view.topology()
+    domains, tier, topology = profiles.get_failure_domains(context), profiles.tier(context), view.topology()
     buckets: list[Bucket] = []
     for page in view.bucket_pages():
         for row in page:
-            chosen = choose(policy_of(row, topology), domains, tier)
+            chosen = choose_profile(policy_of(row, topology), domains, tier)
             survives, name = chosen.survives.devices, chosen.profile.name
             buckets.append(Bucket(name=row.name, profile=name, survives_devices=survives, shortfall=chosen.shortfall))
         await asyncio.sleep(0)
@@ -240,7 +240,7 @@ async def control(context: FeatureContext) -> Addition:
         for row in view.live_jobs()
     )
     staged = topology.staged_layout
-    staged_ms = stamp_ms(staged.staged) if staged is not None and not AUTOMATIC_LAYOUT.of(topology) else 0
+    staged_ms = stamp_ms(staged.staged) if staged is not None and not AUTOMATIC_LAYOUT.effective_value(topology) else 0
     federation = view.federation()
     regions = () if federation is None else tuple(region.name for region in federation.charter.members())
     return lambda facts: replace(facts, buckets=tuple(buckets), jobs=jobs, staged_layout_ms=staged_ms, regions=regions)
@@ -271,4 +271,4 @@ async def read_policies(context: FeatureContext) -> Addition:
 
 def _add_unresponsive(context: FeatureContext, facts: Facts, source: Source, responded: set[str]) -> Mapping[str, str]:
     silent = sorted(row.name for row in context.meta.view.topology().nodes if row.name not in responded)
-    return {**facts.missing, source: f"no response from {first_few(silent)}"} if silent else facts.missing
+    return {**facts.missing, source: f"no response from {join_first_few(silent)}"} if silent else facts.missing

@@ -19,7 +19,7 @@ def canary_body(number: int, size: int = _CANARY_BYTES) -> bytes:
     return head + hashlib.shake_128(head).digest(size - _NUMBER_BYTES)
 
 
-def read_ring(slots: Sequence[bytes | None]) -> tuple[int, list[int]]:
+def verify_canary_ring(slots: Sequence[bytes | None]) -> tuple[int, list[int]]:
     """Checks the contents of the canary keys against the newest intact canary among them.
 
     Returns that canary's number, or -1 if there is none, and the slots whose content is not what it should be after

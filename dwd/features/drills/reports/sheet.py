@@ -5,7 +5,7 @@ from __future__ import annotations
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from dwd.base.errors import InvalidArgument
-from dwd.base.formats.signed_reports import FORMS, with_signature
+from dwd.base.formats.signed_reports import FORMS, sign_report_body
 from dwd.base.reports.bodies import render_report_body
 from dwd.base.reports.sheet import Bar, Section, Sheet
 from dwd.base.units import format_time
@@ -94,6 +94,6 @@ def render_signed_report(report: Report, form: str, key: Ed25519PrivateKey) -> b
     if form not in FORMS:
         raise InvalidArgument("drill.format", f"unknown format {form[:16]!r}", hint="specify json, html or pdf")
     signer = key.public_key().public_bytes_raw().hex()
-    return with_signature(
+    return sign_report_body(
         render_report_body(report, lay_out_drill_report(report, signer), form, signer), form, key.sign
     )

@@ -37,7 +37,7 @@ class KilledNode:
         await probes.write(bucket, OBJECTS)
         await drill.note(f"a scratch cluster of 3 nodes stores {OBJECTS} objects with 2 replicas each")
         drill.start_rto_clock()
-        await scratch.dev("kill", "n3")
+        await scratch.run_dev_command("kill", "n3")
         await drill.note("scratch node n3 was killed with SIGKILL")
         await probes.prove(bucket, "every object is served without the node")
         await drill.note("the objects were read from the remaining nodes")

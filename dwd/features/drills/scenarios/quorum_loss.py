@@ -47,14 +47,14 @@ class QuorumLoss:
             "groups"
         ]
         await drill.note(f"{before} objects are replicated to all 3 nodes of a scratch cluster")
-        await scratch.dev("kill", "n1")
+        await scratch.run_dev_command("kill", "n1")
         late = await probes.write(scratch.bucket(name, node=2), LATE)
         await drill.note(f"scratch node n1 was killed, and {LATE} more objects were written to the other nodes")
         drill.start_rto_clock()
-        await for_each_concurrent(("n2", "n3"), partial(scratch.dev, "kill"), at_once=2)
+        await for_each_concurrent(("n2", "n3"), partial(scratch.run_dev_command, "kill"), at_once=2)
         await drill.note("n2 and n3 were killed permanently")
         async with asyncio.TaskGroup() as tasks:
-            starting = tasks.create_task(scratch.dev("start", "n1"))  # it may wait for a quorum
+            starting = tasks.create_task(scratch.run_dev_command("start", "n1"))  # it may wait for a quorum
             plan = await drill.poll_until("the recovery", partial(_recover, scratch))
             starting.cancel()
         await drill.note(f"n1 was started, and recovery plan {plan['hash']} was applied")

@@ -59,7 +59,7 @@ class CutRegion:
         await probes.write(east, SENT)
         await drill.poll_until("replication", partial(probes.find_missing, west), lambda lost: not lost)
         await drill.note(f"{SENT} objects were written in the scratch region east and replicated to west")
-        await scratch.dev("link", "cut", "east", "west", "--reset")
+        await scratch.run_dev_command("link", "cut", "east", "west", "--reset")
         unsent = await probes.write(east, UNSENT)
         await drill.note(f"the link between east and west was cut, and {UNSENT} more objects were written in east")
         await drill.poll_until(
@@ -94,8 +94,8 @@ class CutRegion:
         """
         west, in_west = scratch.bucket(BUCKET, region="west"), partial(scratch.dwctl, region="west")
         drill.start_rto_clock()
-        await scratch.dev("link", "cut", "east", "--reset")
-        await scratch.dev("pause", "east")
+        await scratch.run_dev_command("link", "cut", "east", "--reset")
+        await scratch.run_dev_command("pause", "east")
         await drill.note("all links of east were cut, and it stopped responding to clients")
         await drill.poll_until("the failover", partial(in_west, *_FENCE, "--yes"))
         await probes.write(west)
@@ -116,8 +116,8 @@ class CutRegion:
     async def _fail_back(self, drill: DrillRun, scratch: ScratchCluster, probes: Probes, lost: int) -> None:
         east, west = (scratch.bucket(BUCKET, region=name) for name in _REGIONS)
         in_west = partial(scratch.dwctl, region="west")
-        await scratch.dev("resume", "east")
-        await scratch.dev("link", "heal")
+        await scratch.run_dev_command("resume", "east")
+        await scratch.run_dev_command("link", "heal")
         await drill.note("the links were restored")
         estimate = (await in_west("failover", "history"))["failovers"][0]["changes_at_risk"]
         evidence = f"at least {estimate} changes were reported at risk; {lost} objects were missing"

@@ -5,13 +5,13 @@ from __future__ import annotations
 from dwd.base.errors import Conflict, PermissionDenied
 from dwd.base.ids import stamp_ms
 from dwd.base.units import KIB
-from dwd.features.backup.catalogue.lookup import open_named
+from dwd.features.backup.catalogue.lookup import open_named_repo
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import Scope
 from dwd.features.backup.repository.identities import Identity, parse_identity
 from dwd.features.backup.restore.core.spec import parse_at
 from dwd.features.drills import canaries
-from dwd.features.drills.core.ring import SLOTS, read_ring
+from dwd.features.drills.core.ring import SLOTS, verify_canary_ring
 from dwd.features.drills.core.spec import DrillSpec
 from dwd.features.drills.drill_run import UNTOUCHED, DrillPlan, DrillRun
 from dwd.features.drills.escrow import receive_identity
@@ -62,7 +62,7 @@ class Restore:
 
     async def _receive_escrow_identity(self, drill: DrillRun) -> Identity:
         identity = parse_identity((await receive_identity(drill)).decode(errors="replace"))
-        recipients = (await open_named(self._dr, drill.spec.repo)).config.recipients
+        recipients = (await open_named_repo(self._dr, drill.spec.repo)).config.recipients
         if not any(entry.escrow and entry.recipient == identity.recipient for entry in recipients):
             raise PermissionDenied(
                 "drill.not_escrow", f"{identity.recipient} is not an escrow recipient of the repository"
@@ -91,7 +91,7 @@ async def verify_canaries(
                 claim, False, f"no canary was recorded before that time, or the policy excludes {canaries.BUCKET}"
             )
         return
-    newest, wrong = read_ring([await fetch(restored, record.key(slot)) for slot in range(SLOTS)])
+    newest, wrong = verify_canary_ring([await fetch(restored, record.key(slot)) for slot in range(SLOTS)])
     evidence = f"canary {due[0]} was acknowledged last, {newest} is the newest restored, {len(wrong)} keys are wrong"
     drill.check(claim, not wrong and newest - due[0] in {0, 1}, evidence)  # the next may have been under way
     last, recovered_ms = await record.find_newest_before(disaster_ms), await record.acknowledged_at(newest)

@@ -8,10 +8,10 @@ from pathlib import Path
 
 from dwd.base.errors import DwError, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
-from dwd.base.ids import Stamp, stamp_ms, stamp_of
+from dwd.base.ids import Stamp, stamp_from_unix_ms, stamp_ms
 from dwd.base.units import KIB, counted, format_bytes
 from dwd.features.backup.catalogue.entries import policies, repos, runs
-from dwd.features.backup.catalogue.lookup import open_named, require_repo
+from dwd.features.backup.catalogue.lookup import open_named_repo, require_repo
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.repository.core.values import Manifest
 from dwd.features.backup.repository.identities import Identity
@@ -70,12 +70,12 @@ async def choose_restore_source(dr: DrContext, repo: str, spec: DrillSpec) -> So
 
     Raises DwError, also if the control group lists a newer backup than the repository has.
     """
-    reader = Reader(await open_named(dr, repo))
+    reader = Reader(await open_named_repo(dr, repo))
     if (stamp := parse_at(spec.at)) is not None:
         return Source(manifest=(await reader.view_at(stamp, policy=spec.policy)).manifest, stamp=stamp)
     if spec.scenario == POINT_IN_TIME:
         manifest, reach = await reader.latest(policy=spec.policy)
-        whole_ms = Stamp(stamp_of(stamp_ms(reach)) - 1)  # a time includes its whole millisecond
+        whole_ms = Stamp(stamp_from_unix_ms(stamp_ms(reach)) - 1)  # a time includes its whole millisecond
         return Source(manifest=manifest, stamp=max(manifest.cut, whole_ms))
     last_backups = {record.value.policy: record.value.backup async for record in runs(dr, repo).each()}
     manifests = await reader.manifests(spec.policy)
@@ -144,7 +144,7 @@ async def _resolve_repository_access(dr: DrContext, location: str, folder: Path)
     if location.startswith("/"):
         return location, {}
     remote, _, path = location.partition(":")
-    row = dr.remotes.row(remote)
+    row = dr.remotes.require_remote_row(remote)
     keys, bundle = await dr.remotes.credentials(row).keys(), folder / "authority.pem"
     await asyncio.to_thread(write_private, bundle, row.authority)
     return f"s3://{path}", {

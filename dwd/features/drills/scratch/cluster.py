@@ -27,7 +27,7 @@ class ScratchCluster:
             "dev", "up", *options, "--dir", str(self.root), variables=variables
         )
 
-    async def dev(self, *words: str) -> None:
+    async def run_dev_command(self, *words: str) -> None:
         """Runs a `dwctl dev` subcommand."""
         await self._scratch_dir.dwctl("dev", *words, "--dir", str(self.root))
 
@@ -39,7 +39,7 @@ class ScratchCluster:
         """Returns whether the first node of a region answers a path such as /health/ready with 200."""
         address = next(node["admin"] for node in self.document["nodes"] if node["region"] == region)
         request = SignedRequest(method="GET", url=f"http://{address}{probe}", headers={})
-        async with await self._server.exchange(request) as response:
+        async with await self._server.send_request(request) as response:
             return response.ok
 
     def bucket(self, name: str, *, node: int = 1, region: str = "") -> HttpBucket:

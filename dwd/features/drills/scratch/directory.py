@@ -94,7 +94,7 @@ async def scratch_dir(scratch: Path) -> AsyncIterator[ScratchDirectory]:
         with suppress(TimeoutError):
             async with asyncio.timeout(CLEAR_SECONDS):
                 if watcher is None or await wait_for_exit(watcher):
-                    await asyncio.to_thread(reaper.clear, root)
+                    await asyncio.to_thread(reaper.destroy_scratch_directory, root)
 
 
 def find_abandoned_directories(scratch: Path) -> list[Path]:

@@ -21,7 +21,7 @@ ROUNDS_MAX = 200
 ROUND_SECONDS = 0.05
 
 
-def clear(directory: Path) -> None:
+def destroy_scratch_directory(directory: Path) -> None:
     """Kills the directory's processes, and removes it."""
     quiet = 0
     for _ in range(ROUNDS_MAX):
@@ -51,7 +51,7 @@ def main() -> None:
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
     while select.select([0], [], [], SILENT_SECONDS_MAX)[0] and os.read(0, 4_096):
         continue
-    clear(Path(sys.argv[1]))
+    destroy_scratch_directory(Path(sys.argv[1]))
 
 
 if __name__ == "__main__":

@@ -13,7 +13,7 @@ from dwd.base.validation.rates import Rate, Rates
 from dwd.base.work import Work
 from dwd.features.intrusion.core.activity import Report, Use
 from dwd.features.intrusion.core.brute_force import SignInDetectors
-from dwd.features.intrusion.core.cidr import cidrs_of
+from dwd.features.intrusion.core.cidr import host_and_network_of
 from dwd.features.intrusion.core.detections import CHANGES_MAX, Detection, Round, format_window
 from dwd.features.intrusion.core.detectors import TABLE, Detector
 from dwd.features.intrusion.core.lockouts import OIDC_SUBJECT, Subject
@@ -85,7 +85,7 @@ class Misuse:
         self._regranted = Counts(PRIVILEGE_SECONDS)
 
     def analyze(self, round_: Round, use: Use) -> None:
-        address, network = cidrs_of(use.address)
+        address, network = host_and_network_of(use.address)
         caller = Subject(who=use.who, credential=use.credential, place=address)
         # Whoever holds a presigned URL has proved nothing about the account's networks.
         is_account = bool(use.who) and not use.who.startswith(OIDC_SUBJECT)  # a provider has unlimited subjects
@@ -146,7 +146,7 @@ def _report_if_at_limit(round_: Round, detector: Detector, use: Use, total: int,
     """Reports a total that has reached its limit, and returns whether it has."""
     if total < round_.policy.limits[detector]:
         return False
-    address = cidrs_of(use.address)[0]
+    address = host_and_network_of(use.address)[0]
     subject = Subject(who=use.who, credential=use.credential, place="" if use.who else address)
     text = f"{_MESSAGES[detector].format(total)} {format_window(detector)}"
     text += (f" after {cause}" if cause else "") + (", from a network that is new to the account" if new else "")

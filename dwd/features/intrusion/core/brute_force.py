@@ -11,7 +11,7 @@ from collections.abc import Hashable
 from dwd.base.units import HOUR_SECONDS
 from dwd.base.work import Work
 from dwd.features.intrusion.core.activity import Failures
-from dwd.features.intrusion.core.cidr import cidrs_of
+from dwd.features.intrusion.core.cidr import host_and_network_of
 from dwd.features.intrusion.core.detections import Round, format_window
 from dwd.features.intrusion.core.detectors import FAMILIAR_TIMES, TABLE, WIDER, Detector
 from dwd.features.intrusion.core.lockouts import UNFAMILIAR, Subject
@@ -47,7 +47,7 @@ class SignInDetectors:
         yield
 
     def _count_wrong_secret(self, round_: Round, caller: Subject, count: int) -> None:
-        address, network = cidrs_of(caller.place)
+        address, network = host_and_network_of(caller.place)
         familiar = round_.known_networks(caller.who).knows(network, round_.now_ms)
         locked = round_.lockouts.find(caller.credential, address, round_.now_ms)
         if round_.is_watched(Detector.BRUTE_FORCE, caller) and not locked:
@@ -77,7 +77,7 @@ class SignInDetectors:
 
     def _count_tried_key(self, round_: Round, detector: Detector, caller: Subject, key: Hashable) -> None:
         """Counts a key that an address has tried. A blocked address no longer counts against its network."""
-        address, network = cidrs_of(caller.place)
+        address, network = host_and_network_of(caller.place)
         if round_.is_watched(detector, caller) and not round_.lockouts.find("", address, round_.now_ms):
             self._count_distinct(round_, detector, Subject(place=address), key, caller.place)
             self._count_distinct(round_, detector, Subject(place=network), key, caller.place, WIDER)

@@ -29,7 +29,7 @@ def format_cidr(place: IPv4Network | IPv6Network) -> str:
 
 
 @lru_cache(maxsize=REMEMBERED_MAX)
-def cidrs_of(address: str) -> tuple[str, str]:
+def host_and_network_of(address: str) -> tuple[str, str]:
     """Returns the host and the network under which requests from this address are counted.
 
     For IPv4 these are the address and its /24, and for IPv6 its /64 and /48. Both are empty for an invalid address.

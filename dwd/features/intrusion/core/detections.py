@@ -12,7 +12,7 @@ from dwd.base.frozen import frozen
 from dwd.base.units import format_duration
 from dwd.features.intrusion.core.detectors import TABLE, Action, Detector
 from dwd.features.intrusion.core.directory import Directory, KnownNetworks
-from dwd.features.intrusion.core.lockouts import Allowance, Lockout, Lockouts, Subject, is_allowed
+from dwd.features.intrusion.core.lockouts import Allowance, Lockout, Lockouts, Subject, is_on_allow_list
 from dwd.features.intrusion.core.settings import Policy
 
 CHANGES_MAX = 50
@@ -56,7 +56,7 @@ class Round:
 
     def is_watched(self, detector: Detector, caller: Subject) -> bool:
         """Returns whether the detector counts what this caller does."""
-        return self.policy.answers[detector] is not Action.OFF and not is_allowed(
+        return self.policy.answers[detector] is not Action.OFF and not is_on_allow_list(
             self._allowances, detector, caller, self.now_ms
         )
 

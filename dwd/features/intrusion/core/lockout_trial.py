@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 from dwd.features.intrusion.core.activity import Failures
 from dwd.features.intrusion.core.brute_force import SignInDetectors
 from dwd.features.intrusion.core.detections import Round
@@ -26,7 +26,7 @@ class LockoutTrial:
     def record_failure(self, address: str, policy: Policy, now_ms: int) -> None:
         """Analyzes one failed sign-in with the self-test's key."""
         round_ = Round(now_ms=now_ms, policy=policy, directory=self, lockouts=self.lockouts, allowances=())
-        finish(self._guessing.analyze(round_, Failures(address=address, count=1, keys={self._canary: 1})))
+        run_to_completion(self._guessing.analyze(round_, Failures(address=address, count=1, keys={self._canary: 1})))
 
     def credential(self, claimed: str) -> Credential | None:
         return Credential(who=f"canary/{claimed}", created_ms=0)

@@ -83,7 +83,7 @@ class Allowance:
         return not 0 < self.until_ms <= now_ms
 
 
-def is_allowed(allowances: Iterable[Allowance], detector: Detector, subject: Subject, now_ms: int) -> bool:
+def is_on_allow_list(allowances: Iterable[Allowance], detector: Detector, subject: Subject, now_ms: int) -> bool:
     return any(
         entry.is_active(now_ms)
         and (not entry.detectors or detector in entry.detectors)

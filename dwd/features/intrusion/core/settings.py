@@ -98,13 +98,13 @@ class Policy:
 
 def policy_of(stored: Stored) -> Policy:
     return Policy(
-        watching=MONITOR.of(stored),
-        lockout_seconds=LOCKOUT_TIME.of(stored),
-        lock_familiar=LOCK_FAMILIAR.of(stored),
-        learning_seconds=LEARNING_TIME.of(stored),
-        slow_rate=SLOW_RATE.of(stored),
-        limits={detector: setting.of(stored) for detector, setting in LIMITS.items()},
-        answers={detector: setting.of(stored) for detector, setting in ANSWERS.items()},
+        watching=MONITOR.effective_value(stored),
+        lockout_seconds=LOCKOUT_TIME.effective_value(stored),
+        lock_familiar=LOCK_FAMILIAR.effective_value(stored),
+        learning_seconds=LEARNING_TIME.effective_value(stored),
+        slow_rate=SLOW_RATE.effective_value(stored),
+        limits={detector: setting.effective_value(stored) for detector, setting in LIMITS.items()},
+        answers={detector: setting.effective_value(stored) for detector, setting in ANSWERS.items()},
     )
 
 

@@ -13,7 +13,7 @@ from dwd.base.errors import Corrupt, DwError, InvalidArgument
 from dwd.base.ids import NodeId
 from dwd.base.units import KIB
 from dwd.base.work import Work
-from dwd.features.metrics.codec import column_bytes, column_of
+from dwd.features.metrics.codec import column_bytes, column_from_bytes
 from dwd.features.metrics.evaluation import Partial, count_values, merge
 from dwd.features.metrics.local import RANGES_AT_ONCE, LocalHistory, acquire_range_permit
 from dwd.net.rpc.calls import call
@@ -119,7 +119,7 @@ class ClusterHistory:
         if node in self._silent:
             await self._calls(node, pb.TellMetricsRequest(), min(PROBE_SECONDS, deadline - self._clock.monotonic()))
         reply = await self._calls(node, request, deadline - self._clock.monotonic())
-        return decode_partials(reply, len(queries), span.points)
+        return decode_partials(reply, len(queries), span.point_count)
 
     def _merge_answers(
         self, queries: Sequence[Query], answers: list[list[Partial]]
@@ -141,7 +141,7 @@ class ClusterHistory:
         return tuple(results)
 
 
-def grpc_calls(channels: Channels) -> Calls:
+def build_peer_query_function(channels: Channels) -> Calls:
     async def query_node(node: NodeId, request: pb.TellMetricsRequest, seconds: float) -> pb.TellMetricsReply:
         stub = metrics_pb2_grpc.MetricsStub(channels.to(node))
         return await call(stub.TellMetrics, request, seconds=seconds, mutation=False)
@@ -243,7 +243,7 @@ def decode_partials(reply: pb.TellMetricsReply, queries: int, points: int) -> li
             raise Corrupt("metrics.answer", "a node's response does not match the query")
         labels = column.labels  # its `items` is written in Python, and slow
         group = tuple([(name, labels[name]) for name in sorted(labels)])
-        partials[column.query].setdefault(group, {})[column.part] = column_of(column.values)
+        partials[column.query].setdefault(group, {})[column.part] = column_from_bytes(column.values)
     return partials
 
 

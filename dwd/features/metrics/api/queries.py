@@ -51,7 +51,7 @@ async def query_metrics(history: ClusterHistory, clock: Clock, request: pb.Query
         raise InvalidArgument("metrics.query", "no query specified", hint="specify a metric in `queries`")
     check_request_limits(request)
     queries, span = tuple(map(_checked, request.queries)), span_of(request)
-    seconds = SPAN_SECONDS if span.points > 1 else NOW_SECONDS
+    seconds = SPAN_SECONDS if span.point_count > 1 else NOW_SECONDS
     answer = await history.ask(queries, span, clock.monotonic() + seconds)
     return await run_in_steps(_build_reply(queries, span, answer))
 
@@ -63,7 +63,7 @@ def _checked(message: pb.MetricQuery) -> Query:
     """
     instrument = catalogue.find_metric(query_of(message).metric)
     query = replace(query_of(message, catalogue.supported_reads(instrument)[0]), metric=instrument.name)
-    catalogue.require_answerable(query, instrument)
+    catalogue.require_supported_query(query, instrument)
     return query
 
 

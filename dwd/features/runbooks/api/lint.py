@@ -16,7 +16,7 @@ from dwd.features.runbooks.core.admin_port import Method, Verbs
 from dwd.features.runbooks.core.language import lint
 from dwd.features.runbooks.core.model import Runbook, Step
 from dwd.features.runbooks.core.templates import as_text
-from dwd.features.runbooks.library import shipped, source_of
+from dwd.features.runbooks.library import get_built_in_source, shipped
 from dwd.pb.admin.v1 import runbooks_pb2 as pb
 
 WITHHELD = ("Runbooks/", "Console/", "Jobs/StartJob", "Operators/RenewOperator", "Browsing/ShareObject")
@@ -43,7 +43,7 @@ READING = frozenset(
 
 
 @cache
-def known_verbs() -> Verbs:
+def list_jobs_and_methods() -> Verbs:
     methods = {}
     for full, access in METHODS.items():
         name = full.removeprefix(PREFIX)
@@ -62,12 +62,12 @@ def known_verbs() -> Verbs:
 
 def lint_runbook(choice: pb.RunbookChoice) -> pb.RunbookInfo:
     """Describes the runbook, or lists its problems. Raises NotFound."""
-    runbook, problems = lint(source := chosen_source(choice), known_verbs())
+    runbook, problems = lint(source := chosen_source(choice), list_jobs_and_methods())
     if runbook is None:
         return pb.RunbookInfo(
             problems=[pb.RunbookProblem(line=problem.line, message=problem.message) for problem in problems]
         )
-    return info_of(runbook, source)
+    return describe_runbook(runbook, source)
 
 
 def is_built_in(name: str) -> bool:
@@ -75,10 +75,10 @@ def is_built_in(name: str) -> bool:
 
 
 def chosen_source(choice: pb.RunbookChoice) -> str:
-    return source_of(choice.name) if choice.name else choice.source
+    return get_built_in_source(choice.name) if choice.name else choice.source
 
 
-def info_of(runbook: Runbook, source: str = "") -> pb.RunbookInfo:
+def describe_runbook(runbook: Runbook, source: str = "") -> pb.RunbookInfo:
     parameters = [
         pb.RunbookParameter(
             name=parameter.name,

@@ -9,16 +9,16 @@ from functools import partial
 from typing import Any
 
 from dwd.api.admin import operators, tokens
-from dwd.api.admin.job_access import require_job, require_start
+from dwd.api.admin.job_access import require_job_permission, require_may_start
 from dwd.api.admin.rpc.handlers import Servicers
 from dwd.api.admin.rpc.invoker import AdminCall, AdminInvoker
 from dwd.api.admin.rpc.middleware import calls
 from dwd.api.plugins.access import PREFIX
-from dwd.api.plugins.registry import require_method
+from dwd.api.plugins.registry import require_may_call
 from dwd.base.documents import as_document
 from dwd.base.errors import NotFound, PermissionDenied
 from dwd.features.context import FeatureContext
-from dwd.features.runbooks.api.lint import build_method_request, known_verbs
+from dwd.features.runbooks.api.lint import build_method_request, list_jobs_and_methods
 from dwd.features.runbooks.core.admin_port import Actor, Verbs
 from dwd.meta.core.control.api_tokens import SINGLE_SIGN_ON
 from dwd.meta.view import ControlView
@@ -50,7 +50,7 @@ class LocalAdmin:
 
     @property
     def verbs(self) -> Verbs:
-        return known_verbs()
+        return list_jobs_and_methods()
 
     async def identify(self, name: str, *, since: int | None = None) -> Actor:
         context, (kind, _, bare) = self._context, name.partition("/")
@@ -58,10 +58,14 @@ class LocalAdmin:
         try:
             if kind == PeerKind.OPERATOR.value:
                 row = await operators.find_operator(context, bare)
-                state, role, created = operators.state_of(row, now), row.role, row.created
+                state, role, created = operators.get_operator_state(row, now), row.role, row.created
             else:
                 token = await tokens.find_token(context, bare)
-                state, role, created = tokens.state_of(token, now), tokens.operator_role(token.role), token.created
+                state, role, created = (
+                    tokens.get_token_state(token, now),
+                    tokens.operator_role(token.role),
+                    token.created,
+                )
         except NotFound:
             raise PermissionDenied("runbook.no_rights", f"{name} does not exist in this cluster", hint=hint) from None
         if since is not None and created > since:
@@ -72,9 +76,9 @@ class LocalAdmin:
 
     def require(self, actor: Actor, verb: str) -> None:
         method = verb if verb in self.verbs.methods else "Jobs/StartJob"
-        require_method(actor.role, PREFIX + method)
+        require_may_call(actor.role, PREFIX + method)
         if method != verb:
-            require_job(actor.role, verb)
+            require_job_permission(actor.role, verb)
 
     @asynccontextmanager
     async def starting(self, actor: Actor, kind: str, arguments: Mapping[str, str]) -> AsyncIterator[None]:
@@ -82,7 +86,7 @@ class LocalAdmin:
         call = self._build_call(actor, "Jobs/StartJob", {"kind": kind, "arguments": arguments})
         calls.populate_request(call.request, call.message())
         with self._invoker.middleware.record_denials(call.request):
-            await require_start(self._context, actor.role, kind, arguments)  # arguments may need more than the verb
+            await require_may_start(self._context, actor.role, kind, arguments)  # arguments may need more than the verb
         async with self._invoker.middleware.wrap_request(call.request):
             yield
 

@@ -16,7 +16,7 @@ from dwd.api.admin.filters import make_filter_error
 from dwd.base.errors import Conflict, NotFound, SafetyRefused
 from dwd.base.ids import JobId, job_name, parse_job_name, stamp_ms
 from dwd.features.context import FeatureContext
-from dwd.features.runbooks.api.lint import chosen_source, info_of, lint_runbook
+from dwd.features.runbooks.api.lint import chosen_source, describe_runbook, lint_runbook
 from dwd.features.runbooks.api.local_admin import find_token_creator
 from dwd.features.runbooks.core import replies
 from dwd.features.runbooks.core.admin_port import Actor
@@ -25,7 +25,7 @@ from dwd.features.runbooks.core.parameters import bind_parameters
 from dwd.features.runbooks.core.secrecy import mask_secrets, reveal_secrets
 from dwd.features.runbooks.core.templates import as_text
 from dwd.features.runbooks.dry_run import DryRun
-from dwd.features.runbooks.journal import Journal, Run, key_of
+from dwd.features.runbooks.journal import Journal, Run, run_record_name
 from dwd.features.runbooks.library import load, require_compatible_syntax, shipped
 from dwd.features.runbooks.store import RunbookStore
 from dwd.features.runbooks.thread_pool import run_in_pool
@@ -60,10 +60,10 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
     async def ListRunbooks(self, request: pb.ListRunbooksRequest, context: Context) -> pb.ListRunbooksReply:
         if not self._shipped:
             async with self._readers:
-                self._shipped = [info_of(await load(self._runbooks, text)) for text in shipped().values()]
+                self._shipped = [describe_runbook(await load(self._runbooks, text)) for text in shipped().values()]
         self._stored_by_source = {
             source: self._stored_by_source.get(source) or await self._describe_stored(name, source)
-            for name, source in self._store.list_known().items()
+            for name, source in self._store.read_local_sources().items()
         }
         return pb.ListRunbooksReply(runbooks=[*self._shipped, *self._stored_by_source.values()])
 
@@ -119,7 +119,7 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
 
     async def GetRunbookRun(self, request: pb.GetRunbookRunRequest, context: Context) -> pb.RunbookRun:
         journal, job = Journal(self._runbooks), parse_job_name(request.job)
-        row, record = await self._find_job(job), await journal.runs.find(key_of(job))
+        row, record = await self._find_job(job), await journal.runs.find(run_record_name(job))
         if record is None:
             if row is None:
                 raise _build_not_found(job)
@@ -165,7 +165,7 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
 
     def _resolve(self, choice: pb.RunbookChoice) -> pb.RunbookChoice:
         """Replaces the name of a stored runbook with its source."""
-        source = None if choice.name in shipped() else self._store.list_known().get(choice.name)
+        source = None if choice.name in shipped() else self._store.read_local_sources().get(choice.name)
         return pb.RunbookChoice(source=source) if source else choice
 
     async def _describe_stored(self, name: str, source: str) -> pb.RunbookInfo:
@@ -179,14 +179,14 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         runbook = await load(self._runbooks, source)
         require_compatible_syntax(self._runbooks, runbook, {})
         values, secrets = bind_parameters(runbook, dict(request.parameters), dict(request.secrets))
-        named = {**self._store.list_known(), **shipped()}
+        named = {**self._store.read_local_sources(), **shipped()}
         name = runbook.name if named.get(runbook.name, source) == source else runbook.name + OWN_FILE
         return runbook, Run(runbook=name, source=source, parameters=values, starter=actor, began_unix_ms=now), secrets
 
     async def _record_reply(self, word: pb.RunbookWord, context: Context, want: str, rule: Rule) -> Entry:
         runbooks, job = self._runbooks, parse_job_name(word.job)
         journal, row = Journal(runbooks), await self._find_job(job)
-        if (record := await journal.runs.find(key_of(job))) is None:
+        if (record := await journal.runs.find(run_record_name(job))) is None:
             raise _build_not_found(job)
         entries = await journal.entries(job)
         paths = [step.path for step in entries if replies.pending_input(step) == want]
@@ -284,5 +284,5 @@ def _encode_step(entry: Entry, job: str) -> pb.RunbookStep:
         job=job_name(entry.job) if entry.job else "",
         wants=replies.pending_input(entry) if move and not replies.is_script_running(entry) else "",
         next=move,
-        choices=replies.choices(entry) if move else (),
+        choices=replies.allowed_answers(entry) if move else (),
     )

@@ -34,7 +34,7 @@ def is_script_running(entry: Entry) -> bool:
     return entry.claimed and pending_input(entry) == SCRIPT
 
 
-def choices(entry: Entry) -> tuple[str, ...]:
+def allowed_answers(entry: Entry) -> tuple[str, ...]:
     if entry.state is State.DOUBTFUL:
         return VERDICTS
     return tuple(map(as_text, entry.input.get("choices", ()))) if entry.action is Action.ASK else ()
@@ -47,7 +47,7 @@ def describe_next_action(entry: Entry, job: str) -> str:
         missing = counted(entry.input["count"] - len(entry.replies), "more operator")
         return f"{missing} with role {entry.input['role']} must approve: dwctl runbook approve {job} {place}"
     if want == ANSWER:
-        answers = "|".join(map(quote_for_shell, choices(entry))) or "TEXT"
+        answers = "|".join(map(quote_for_shell, allowed_answers(entry))) or "TEXT"
         return f"answer with: dwctl runbook answer {job} {answers} {place}"
     if is_script_running(entry):
         return f"dwctl is running the script; if that process died: dwctl runbook answer {job} done|again|fail {place}"
@@ -88,8 +88,8 @@ def add_answer(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entr
     if actor.role < starter.role:
         message = f"answering in this run requires the role {starter.role.name.lower()}"
         raise PermissionDenied("runbook.role", message, hint=f"contact {starter.name}")
-    if choices(entry) and reply.text not in choices(entry):
-        raise InvalidArgument("runbook.answer", f"the answer must be one of: {', '.join(choices(entry))}")
+    if allowed_answers(entry) and reply.text not in allowed_answers(entry):
+        raise InvalidArgument("runbook.answer", f"the answer must be one of: {', '.join(allowed_answers(entry))}")
     if clip_text(reply.text, COMMENT_BYTES_MAX) != reply.text.strip():
         raise InvalidArgument("runbook.answer", f"an answer must be text of at most {COMMENT_BYTES_MAX} bytes")
     check_secret_fields({"an answer": reply.text}, of_job=False)

@@ -11,7 +11,7 @@ import grpc
 from dwd.base.errors import NotFound
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.slo.objectives import Objective, Unit
-from dwd.base.units import first_few
+from dwd.base.units import join_first_few
 from dwd.features.context import FeatureContext
 from dwd.features.slo.admission import Admission
 from dwd.features.slo.core.budgets import WINDOWS, BudgetStatus, describe_below_target, describe_unmeasured
@@ -53,12 +53,12 @@ class SlosServicer(slos_pb2_grpc.SlosServicer):
         if request.month:
             report = await self._months.report(request.month)
             period, standings, maintenance = report.period, report.standings, report.maintenance
-            running = report.running
+            running = report.is_month_unfinished
         else:
             period, running = reader.rolling_period(), True
             standings, maintenance = (
                 await reader.read_statuses(reader.catalogue.read_local(), period),
-                reader.maintenance(period),
+                reader.list_maintenance_windows(period),
             )
             if blocker := self._admission.blocker(standings):
                 notes.append(f"Rebalancing and risky jobs are waiting for {blocker}.")
@@ -78,13 +78,13 @@ class SlosServicer(slos_pb2_grpc.SlosServicer):
             report = await self._months.report(request.month)
             objective = _find_objective(request.name, (entry.objective for entry in report.standings))
             explanation = next(entry for entry in report.explanations if entry.standing.objective is objective)
-            period, maintenance, running = report.period, report.maintenance, report.running
+            period, maintenance, running = report.period, report.maintenance, report.is_month_unfinished
         else:
             period, running = reader.rolling_period(), True
             (standing,) = await reader.read_statuses(
                 [_find_objective(request.name, reader.catalogue.read_local())], period
             )
-            explanation, maintenance = await reader.explain(standing, period), reader.maintenance(period)
+            explanation, maintenance = await reader.explain(standing, period), reader.list_maintenance_windows(period)
         message = explanation_message(explanation, period, running=running)
         message.maintenance.extend(excluded_messages(maintenance))
         message.notes.extend(self._describe_missing_data() if running else ())
@@ -112,7 +112,7 @@ class SlosServicer(slos_pb2_grpc.SlosServicer):
                 "them until a leader is elected."
             )
         if down:
-            yield f"The latest counts of these nodes are missing until they are back up: {first_few(down)}."
+            yield f"The latest counts of these nodes are missing until they are back up: {join_first_few(down)}."
 
 
 def _find_objective(name: str, objectives: Iterable[Objective]) -> Objective:

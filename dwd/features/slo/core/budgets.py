@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from dwd.base.frozen import frozen
 from dwd.base.slo.objectives import Objective, Unit
-from dwd.base.units import DAY_SECONDS, first_few, format_duration
+from dwd.base.units import DAY_SECONDS, format_duration, join_first_few
 from dwd.features.slo.core.periods import Period
 from dwd.meta.core.control.slo_counters.commands import MINUTE, QUARTER, SeriesSums, TallySpan, TallySum
 from dwd.meta.core.control.slo_counters.table import MINUTES_KEPT_SECONDS
@@ -104,7 +104,7 @@ def describe_below_target(standings: Iterable[BudgetStatus]) -> str:
         if status.attained is not None and status.attained < status.objective.target and (status.budget_left or 0) > 0
     ]
     why = "The budget covers the whole period, and only part of the period has been measured."
-    return f"Below target so far, but within budget: {first_few(names)}. {why}" if names else ""
+    return f"Below target so far, but within budget: {join_first_few(names)}. {why}" if names else ""
 
 
 def describe_unmeasured(standings: Iterable[BudgetStatus]) -> str:
@@ -114,7 +114,7 @@ def describe_unmeasured(standings: Iterable[BudgetStatus]) -> str:
     return f"No data for {format_duration(seconds)} of this period. {why}" if seconds > 2 * MINUTE else ""
 
 
-def spans_of(period: Period, now: int) -> tuple[TallySpan, ...]:
+def budget_query_spans(period: Period, now: int) -> tuple[TallySpan, ...]:
     """Returns the time spans that `budget_status` needs: the period and, until it ends, the burn rate windows."""
     whole = TallySpan(width=QUARTER, start=period.start, end=period.end)
     return (whole,) if period.end <= now else (whole, *(_build_window(seconds, now) for seconds in WINDOWS.values()))

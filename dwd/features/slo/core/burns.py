@@ -29,7 +29,7 @@ class Burn:
     since: TallySum
 
 
-def spans_of(since: int, now: int, skipped: int = 0) -> tuple[TallySpan, TallySpan]:
+def spans_before_and_after(since: int, now: int, skipped: int = 0) -> tuple[TallySpan, TallySpan]:
     """Returns two time spans to compare: the hour before `since`, and the most recent minutes after `since`.
 
     Times are Unix seconds, and `since` is the start of a minute. The first `skipped` seconds after `since` are in

@@ -37,15 +37,15 @@ class Report:
         return self.format_verdict(MISSED if MISSED in verdicts else MET if MET in verdicts else NO_DATA)
 
     @property
-    def running(self) -> bool:
+    def is_month_unfinished(self) -> bool:
         return self.made < self.period.end
 
     def format_verdict(self, verdict: str) -> str:
-        return IN_BUDGET if verdict == MET and self.running else verdict
+        return IN_BUDGET if verdict == MET and self.is_month_unfinished else verdict
 
     @property
     def title(self) -> str:
-        running = ", so far" if self.running else ""
+        running = ", so far" if self.is_month_unfinished else ""
         return f"Service levels for {self.period.name}{running}" + (", amended" if self.edition > 1 else "")
 
 

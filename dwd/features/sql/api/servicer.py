@@ -15,10 +15,10 @@ from dwd.api.admin.scopes import scope_of
 from dwd.api.plugins.access import RUNNING
 from dwd.base.errors import DwError, NotFound, Unavailable, VersionRefused
 from dwd.base.ids import NodeId
-from dwd.base.units import first_few
+from dwd.base.units import join_first_few
 from dwd.features.context import FeatureContext
 from dwd.features.sql.api.callers import operator_requester
-from dwd.features.sql.api.statements import replies_of, statement_of
+from dwd.features.sql.api.statements import encode_result_part, statement_of
 from dwd.features.sql.service.history import Entry
 from dwd.features.sql.service.queries import HISTORY_MAX, QueryService
 from dwd.features.sql.service.settings import DAILY_BYTES
@@ -43,7 +43,7 @@ class SqlServicer(sql_pb2_grpc.SqlServicer):
     async def RunQuery(self, request: pb.RunQueryRequest, context: Context) -> AsyncGenerator[pb.RunQueryReply, None]:
         requester = operator_requester(self._context, peer_of(context))
         replies = self._queries.stream_messages(
-            requester, statement_of(request), lambda part: replies_of(part, requester.request.id)
+            requester, statement_of(request), lambda part: encode_result_part(part, requester.request.id)
         )
         async with aclosing(replies):
             async for reply in replies:
@@ -77,7 +77,7 @@ class SqlServicer(sql_pb2_grpc.SqlServicer):
             info: pb.QueryInfo = answers[0]
             return info
         if silent:
-            message = f"query not found, but it may be running on an unreachable node: {first_few(silent)}"
+            message = f"query not found, but it may be running on an unreachable node: {join_first_few(silent)}"
             raise Unavailable("sql.not_everywhere", message, hint="try again, or wait for the query to time out")
         message = f"no running query {request.id[:40]!r} that you are allowed to cancel"
         raise NotFound("sql.no_such_query", message, hint="run `dwctl sql running` to list queries")
@@ -90,7 +90,7 @@ class SqlServicer(sql_pb2_grpc.SqlServicer):
             if own in {"", user}
         ]
         charges.sort(key=lambda charge: (charge.day, -charge.scanned_bytes, charge.user))
-        return pb.SqlUsage(charges=charges, daily_bytes=DAILY_BYTES.of(self._context.meta.view.topology()))
+        return pb.SqlUsage(charges=charges, daily_bytes=DAILY_BYTES.effective_value(self._context.meta.view.topology()))
 
     def _get_user_restriction(self, peer: Peer, roles: Collection[Role]) -> str:
         """Returns the account to which the caller is restricted, or "" if it may access everyone's queries.

@@ -39,7 +39,7 @@ def statement_of(request: pb.RunQueryRequest) -> Statement:
     )
 
 
-def replies_of(part: Part, query: str) -> Iterator[pb.RunQueryReply]:
+def encode_result_part(part: Part, query: str) -> Iterator[pb.RunQueryReply]:
     """Converts a part of a result to replies. A large batch is split over several messages."""
     match part:
         case Head():

@@ -28,7 +28,7 @@ from dwd.base.errors import (
     Unavailable,
     VersionRefused,
 )
-from dwd.base.units import first_few, format_bytes
+from dwd.base.units import format_bytes, join_first_few
 
 INTERNAL_STATE = "XX000"
 
@@ -188,4 +188,6 @@ def stale_table_error(table: str, verb: str) -> Unavailable:
 def unreachable_nodes_error(nodes: Sequence[str]) -> Unavailable:
     """Returns the error for rows on unreachable nodes. A partial result would be mistaken for a complete one."""
     hint = f"start those nodes, or exclude their rows: add node <> '{nodes[0]}'"
-    return Unavailable("sql.node_silent", f"some rows are stored on unreachable nodes: {first_few(nodes)}", hint=hint)
+    return Unavailable(
+        "sql.node_silent", f"some rows are stored on unreachable nodes: {join_first_few(nodes)}", hint=hint
+    )

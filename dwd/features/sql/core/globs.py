@@ -58,7 +58,7 @@ class Glob:
         """Returns whether a key that starts with the prefix matches. Folder markers never do."""
         return self.rest is not None and not key.endswith("/") and self.rest.matches(key[len(self.prefix) :])
 
-    def hides(self, key: str) -> bool:
+    def should_skip_marker(self, key: str) -> bool:
         """Returns whether a matching key has a marker name, such as `_SUCCESS`, that the pattern does not ask for."""
         names = filter(_MARKER.fullmatch, _HIDDEN.findall(key, self.prefix.rfind("/") + 1))
         return any(self.named is None or not self.named.matches(name) for name in names)

@@ -45,13 +45,13 @@ def prefix_range(prefix: bytes) -> Range:
     return Range(prefix, prefix_end(prefix))
 
 
-def time_value(unix_ms: int) -> bytes:
+def encode_time_bound(unix_ms: int) -> bytes:
     """Encodes a time as eight bytes, clamped to between 0 and UNIX_MS_MAX, where all rows' times lie."""
     return min(max(unix_ms, 0), UNIX_MS_MAX).to_bytes(8)
 
 
-def time_of(value: bytes) -> int:
-    """Decodes the output of `time_value`. Any other bytes are padded or clamped to a valid time."""
+def decode_time_bound(value: bytes) -> int:
+    """Decodes the output of `encode_time_bound`. Any other bytes are padded or clamped to a valid time."""
     return min(int.from_bytes(value[:8].ljust(8, b"\0")), UNIX_MS_MAX)
 
 

@@ -15,7 +15,7 @@ from dwd.base.limits import KEY_BYTES_MAX
 from dwd.features.sql.core.catalogue import Table
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.pages import Row
-from dwd.features.sql.core.ranges import ALL, Range, Ranges, merge_ranges, time_of
+from dwd.features.sql.core.ranges import ALL, Range, Ranges, decode_time_bound, merge_ranges
 
 CASES_MAX = 16
 RANGES_MAX = 512
@@ -55,7 +55,7 @@ class Scan:
     def period(self) -> tuple[int, int]:
         """Returns the half-open range of Unix milliseconds that the filter allows in the `time` column."""
         allowed = self.ranges("time")
-        return (time_of(allowed[0].first), time_of(allowed[-1].end)) if allowed else (0, 0)
+        return (decode_time_bound(allowed[0].first), decode_time_bound(allowed[-1].end)) if allowed else (0, 0)
 
 
 def ranges_of(cases: Iterable[Case], column: str) -> Ranges:

@@ -129,5 +129,5 @@ class Limits:
     sandbox_required: bool = True
     """If set, the query never runs in a worker that could open the daemon's files."""
 
-    def seconds_for(self, statement: Statement) -> float:
+    def timeout_seconds_for(self, statement: Statement) -> float:
         return min(self.seconds, statement.timeout_seconds or self.seconds)

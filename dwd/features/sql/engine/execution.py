@@ -79,7 +79,7 @@ class Execution:
         _ = self._tasks.spawn(self._run_protocol(judge), name="line")
         _ = self._tasks.spawn(self._enforce_limits(), name="watch")
 
-    async def parts(self) -> AsyncGenerator[Part, None]:
+    async def iter_parts(self) -> AsyncGenerator[Part, None]:
         """Yields the parts of the result, ending with the summary. Raises the query's error if the query fails."""
         while True:
             part = await self._parts.get()

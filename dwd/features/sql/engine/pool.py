@@ -78,7 +78,7 @@ class WorkerPool:
             catalogue=sources.catalogue,
             limits=replace(
                 limits,
-                seconds=limits.seconds_for(statement),
+                seconds=limits.timeout_seconds_for(statement),
                 temporary_bytes=min(limits.temporary_bytes, self._measure_spill_space()),
             ),
         )
@@ -93,7 +93,7 @@ class WorkerPool:
             stack.callback(self._release_worker, template, worker, run)
             try:
                 run.start(judge)
-                async with aclosing(run.parts()) as parts:
+                async with aclosing(run.iter_parts()) as parts:
                     yield parts
             finally:
                 await run.close()  # as a stack callback, it would leave rows in a reference cycle if canceled

@@ -21,7 +21,7 @@ from dwd.features.sql.core.formats import Format, format_of
 from dwd.features.sql.core.globs import Glob, parse_glob, with_literal_brackets
 from dwd.features.sql.core.table_logs import TableLogs
 from dwd.features.sql.files.object_access import ObjectAccess
-from dwd.features.sql.files.range_cache import RangeCache, compact
+from dwd.features.sql.files.range_cache import RangeCache, join_pieces
 from dwd.features.sql.files.throttle import ReadThrottle
 from dwd.features.sql.ports import Requester
 from dwd.objects.core.ranges import ByteRange
@@ -71,7 +71,7 @@ class _Matches:
         for info in listed:
             logs.observe_key(info.key)
             if glob.matches(info.key):
-                self._add(info, hidden=glob.hides(info.key))
+                self._add(info, hidden=glob.should_skip_marker(info.key))
             steps += _KEY_STEPS + (glob.rest.estimate_steps(info.key) if glob.rest else 0)
             if steps >= MATCH_STEPS_A_PIECE:
                 steps = 0
@@ -138,7 +138,7 @@ class QueryFiles:
                 if cached is None:  # cache hits are throttled too, because forwarding bytes is also work
                     pieces += await self._fetch(pinned, reader.within(ByteRange(start=offset, end=offset + allowed)))
             offset += allowed
-        data = cached or compact(pieces)
+        data = cached or join_pieces(pieces)
         self._recent.put(cache_key, data)
         return data
 

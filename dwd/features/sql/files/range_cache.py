@@ -22,7 +22,7 @@ Counting it limits how many tiny ranges the cache can hold.
 """
 
 
-def compact(pieces: Sequence[Buffer]) -> Buffer:
+def join_pieces(pieces: Sequence[Buffer]) -> Buffer:
     """Joins the pieces of a range. A single piece is not copied, unless it keeps a much larger buffer alive."""
     if len(pieces) == 1 and _pinned_bytes(pieces[0]) <= len(pieces[0]) * PINNED_RATIO_MAX:
         return pieces[0]

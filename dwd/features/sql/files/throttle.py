@@ -65,7 +65,7 @@ class ReadThrottle:
             yield min(wanted, SMALL_PIECE_BYTES) if throttled else wanted
             if throttled:
                 work = min(self._clock.monotonic() - began + PASSING_ON_SECONDS, WORK_SECONDS_MAX)
-                await asyncio.sleep(self._pacer.pause_after(work))
+                await asyncio.sleep(self._pacer.compute_pause(work))
 
     def _count_client_request(self, request: Request) -> None:
         now = self._clock.monotonic()

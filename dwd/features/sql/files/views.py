@@ -19,7 +19,7 @@ from dwd.base.ids import CONTROL_GROUP, stamp_ms
 from dwd.base.json_form import to_json
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import KIB
-from dwd.base.validation.fields import Refusal, TextField, declare
+from dwd.base.validation.fields import Refusal, TextField, register_field
 from dwd.base.validation.rules import length_rule, pattern_rule
 from dwd.features.compliance.classification.audit_levels import is_regulated
 from dwd.features.compliance.enforcement.guards import is_under_a_framework
@@ -52,7 +52,7 @@ A query reads only one page from the local copy of the control group's state.
 COLUMNS_BYTES_MAX = 32 * KIB
 """A view that is larger than this is stored without its columns."""
 
-VIEW_NAME = declare(
+VIEW_NAME = register_field(
     TextField(
         name="sql.view",
         about="Name of a view of files.",
@@ -60,7 +60,7 @@ VIEW_NAME = declare(
         refusal=Refusal(code="sql.invalid_name"),
     )
 )
-VIEW_COMMENT = declare(
+VIEW_COMMENT = register_field(
     TextField(
         name="sql.view-comment",
         about="Description of a view of files.",

@@ -101,7 +101,7 @@ class PostgresServer:
             farewell = Failure.INTERNAL.error("the session failed")
             raise
         finally:
-            link.close(b"" if farewell is None else backend.error(farewell, fatal=True))
+            link.close(b"" if farewell is None else backend.encode_error_response(farewell, fatal=True))
 
     async def _run_session(self, link: Link) -> None:
         opening = await self._authenticator.negotiate_encryption(link)

@@ -80,7 +80,7 @@ class KeysAndTokens:
             principal = await self._tokens.identify(request.credential, word, facts)
         except Unauthenticated as error:
             raise (wrong_password_error() if error.code == UNKNOWN_TOKEN else error) from None
-        request.who, request.role = principal.who, principal.role.name.lower()
+        request.who, request.role = principal.caller_name, principal.role.name.lower()
         requester = token_requester(principal, request, self._tokens)
         return Identity(requester=requester, expires_unix_ms=principal.peer.expires_unix_ms)
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator
 
-from dwd.api.rest.core.problems import encode, problem_of
+from dwd.api.rest.core.problems import build_problem_document, encode
 from dwd.api.rest.exchange import Exchange
 from dwd.base.errors import DwError
 from dwd.base.formats.arrow_streams import BROKEN_END
@@ -48,7 +48,7 @@ async def stream_result(answer: Answer, exchange: Exchange, *, arrow: bool) -> A
         if arrow:
             yield BROKEN_END
             raise DwError(error.code, "the query failed") from None  # this is logged, and a message may quote data
-        problem = problem_of(error, exchange.request_id, for_operator=exchange.bearer.is_operator)
+        problem = build_problem_document(error, exchange.request_id, for_operator=exchange.bearer.is_operator)
         yield _encode_line("error", problem)
 
 

@@ -18,9 +18,9 @@ from dwd.base.clock import Clock
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
 from dwd.base.limits import CALL_SECONDS
 from dwd.features.audit.recording.ports import AuditLog
-from dwd.features.intrusion.core.cidr import cidrs_of
+from dwd.features.intrusion.core.cidr import host_and_network_of
 from dwd.features.intrusion.core.detectors import Detector
-from dwd.features.intrusion.core.lockouts import Allowance, Subject, is_allowed
+from dwd.features.intrusion.core.lockouts import Allowance, Subject, is_on_allow_list
 from dwd.features.intrusion.detection_log import ACTION
 from dwd.features.sql.core.findings import InjectionFinding
 from dwd.features.sql.startup import SUSPICIOUS
@@ -65,8 +65,8 @@ class InjectionReporter:
 
     def is_exempt(self, request: Request) -> bool:
         """Returns whether the allow-list of intrusion detection exempts the caller from this detector."""
-        caller = Subject(who=request.who, credential=request.credential, place=cidrs_of(request.address)[0])
-        return is_allowed(self._allowances(), Detector.SQL_INJECTION, caller, self._clock.unix_ms())
+        caller = Subject(who=request.who, credential=request.credential, place=host_and_network_of(request.address)[0])
+        return is_on_allow_list(self._allowances(), Detector.SQL_INJECTION, caller, self._clock.unix_ms())
 
     def report(self, request: Request, findings: tuple[InjectionFinding, ...], *, refused: bool) -> None:
         """Reports one query, without the names or values of its parameters."""

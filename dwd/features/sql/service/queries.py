@@ -84,7 +84,7 @@ class QueryService:
         self._middleware, self._injections, self._tasks, self._clock = middleware, reporter, tasks, clock
         self.usage = usage
         self._slots = QueryQueue(
-            lambda: (settings.choose_slots(stored(), node, spare_bytes), settings.USER_SLOTS.of(stored()))
+            lambda: (settings.choose_slots(stored(), node, spare_bytes), settings.USER_SLOTS.effective_value(stored()))
         )
         self._penalties, self._unsent = Penalties(), UnsentRows(clock)
         self._open: dict[OpenQuery, asyncio.Task[None]] = {}
@@ -186,9 +186,11 @@ class QueryService:
         self._require_allowance(run)
         watch = self._tasks.spawn(self._recheck_periodically(run), name="watch")
         try:
-            waiting = tracing.begin("sql.wait")
+            waiting = tracing.begin_span("sql.wait")
             await self._delay_after_failures(run.entry)
-            async with self._slots.hold_slot(run.entry.user, wait_seconds=settings.QUEUE_TIME.of(self._stored())):
+            async with self._slots.hold_slot(
+                run.entry.user, wait_seconds=settings.QUEUE_TIME.effective_value(self._stored())
+            ):
                 if waiting is not None:
                     waiting.end()
                 with tracing.span("sql.run"):
@@ -200,7 +202,7 @@ class QueryService:
         entry, statement, limits = run.entry, run.statement, settings.limits_of(self._stored(), self._node)
         entry.state = State.RUNNING
         # The engine ends a query on time unless its client has stopped reading.
-        run.deadline = self._clock.monotonic() + limits.seconds_for(statement) + LOOK_SECONDS
+        run.deadline = self._clock.monotonic() + limits.timeout_seconds_for(statement) + LOOK_SECONDS
         self.usage.charge(entry.user, queries=statement.mode is not Mode.DESCRIBE)
         sources = replace(await self._sources(run.requester), charge=partial(self._charge, run))
         async with self._engine.run(statement, sources, limits, judge=partial(self._handle_findings, run)) as parts:
@@ -229,11 +231,11 @@ class QueryService:
         if self._clock.monotonic() >= run.deadline:
             raise Failure.TIMEOUT.error("the query timed out before its client had fetched the rows")
         await run.requester.confirm()
-        if not settings.ENABLED.of(self._stored(), node=self._node):
+        if not settings.ENABLED.effective_value(self._stored(), node=self._node):
             raise Failure.DISABLED.error("SQL is disabled on this node")
 
     async def _delay_after_failures(self, entry: Entry) -> None:
-        if (allowed := settings.FAILURES.of(self._stored())) is None:
+        if (allowed := settings.FAILURES.effective_value(self._stored())) is None:
             return
         if seconds := self._penalties.reserve_start(
             entry.user, entry.address, self._clock.monotonic(), allowed=allowed
@@ -252,7 +254,7 @@ class QueryService:
         self._require_allowance(run)
 
     def _require_allowance(self, run: OpenQuery) -> None:
-        allowance = settings.DAILY_BYTES.of(self._stored())
+        allowance = settings.DAILY_BYTES.effective_value(self._stored())
         if allowance is not None and self.usage.bytes_today(run.entry.user) > allowance:
             raise Failure.ALLOWANCE.error(
                 f"your queries have reached the daily read limit of {format_bytes(allowance)}"
@@ -262,7 +264,7 @@ class QueryService:
         techniques = run.entry.techniques = tuple(dict.fromkeys(item.technique for item in findings))
         if not findings or self._injections.is_exempt(run.requester.request):
             return
-        answer, in_text = settings.ANSWER.of(self._stored()), any(not item.parameter for item in findings)
+        answer, in_text = settings.ANSWER.effective_value(self._stored()), any(not item.parameter for item in findings)
         refused = answer is WatchAction.REFUSE_ALL or (answer is WatchAction.REFUSE and in_text)
         self._injections.report(run.requester.request, findings, refused=refused)
         if refused:
@@ -293,7 +295,7 @@ class QueryService:
         self.history.append(entry)
 
     def _penalize(self, entry: Entry) -> None:
-        if (allowed := settings.FAILURES.of(self._stored())) is not None:
+        if (allowed := settings.FAILURES.effective_value(self._stored())) is not None:
             weight = INJECTION_WEIGHT if entry.code == Failure.INJECTION.code else 1
             self._penalties.record_failure(
                 entry.user, entry.address, self._clock.monotonic(), allowed=allowed, weight=weight

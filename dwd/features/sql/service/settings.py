@@ -169,13 +169,13 @@ SETTINGS: tuple[AnySetting, ...] = (
 def limits_of(stored: Stored, node: NodeId) -> Limits:
     """Returns the resource limits for a query that starts now on this node."""
     return Limits(
-        seconds=TIMEOUT.of(stored),
-        memory_bytes=MEMORY.of(stored, node=node),
-        temporary_bytes=TEMPORARY_SPACE.of(stored, node=node),
-        threads=THREADS.of(stored, node=node),
-        rows=ROWS.of(stored),
-        scanned_bytes=SCANNED_BYTES.of(stored),
-        sandbox_required=SANDBOX_REQUIRED.of(stored, node=node),
+        seconds=TIMEOUT.effective_value(stored),
+        memory_bytes=MEMORY.effective_value(stored, node=node),
+        temporary_bytes=TEMPORARY_SPACE.effective_value(stored, node=node),
+        threads=THREADS.effective_value(stored, node=node),
+        rows=ROWS.effective_value(stored),
+        scanned_bytes=SCANNED_BYTES.effective_value(stored),
+        sandbox_required=SANDBOX_REQUIRED.effective_value(stored, node=node),
     )
 
 
@@ -187,11 +187,11 @@ def choose_slots(stored: Stored, node: NodeId, spare_bytes: int | None) -> int:
     slots = SLOTS.resolve(stored, Scope(node=node))
     if slots.level is not Level.DEFAULT or spare_bytes is None:
         return slots.value
-    fitting = (spare_bytes - CACHE.of(stored, node=node)) // MEMORY.of(stored, node=node)
+    fitting = (spare_bytes - CACHE.effective_value(stored, node=node)) // MEMORY.effective_value(stored, node=node)
     return max(1, min(slots.value, fitting))
 
 
 def choose_dialect(stored: Stored, active_version: int) -> Dialect:
     """Returns the dialect in which a session on the PostgreSQL port begins."""
     former = POSTGRES_DIALECT.find_former_default(stored, active_version)
-    return former or POSTGRES_DIALECT.of(stored) or Dialect.POSTGRES
+    return former or POSTGRES_DIALECT.effective_value(stored) or Dialect.POSTGRES

@@ -9,7 +9,7 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from dwd.api.admin.rpc.middleware.calls import build_request
-from dwd.api.admin.scopes import covers, scope_of_caller
+from dwd.api.admin.scopes import is_bucket_in_scope, scope_of_caller
 from dwd.api.plugins.access import PREFIX, make_role_error
 from dwd.api.plugins.registry import METHODS
 from dwd.base.errors import PermissionDenied
@@ -96,7 +96,7 @@ class ScanGuard:
 
     def reaches(self, bucket: str) -> bool:
         """Returns whether the requester's scope includes anything in the bucket."""
-        return covers(self._scope, bucket) and covers_bucket(self._requester.scopes, bucket)
+        return is_bucket_in_scope(self._scope, bucket) and covers_bucket(self._requester.scopes, bucket)
 
     @asynccontextmanager
     async def passing(

@@ -28,7 +28,7 @@ def operator_tables() -> dict[str, OperatorTable]:
     """Returns the tables that only operators may scan, by name."""
     events = OperatorTable(tables.EVENTS, "Events/ListEvents", event_rows)
     repairs = OperatorTable(tables.LEDGER, "Healing/ListRepairs", repair_rows)
-    added = sorted(SQL_TABLES.all(), key=lambda entry: entry.table.name)
+    added = sorted(SQL_TABLES.load_all(), key=lambda entry: entry.table.name)
     return {entry.table.name: entry for entry in (events, *added, repairs)}
 
 
@@ -57,7 +57,7 @@ class SystemTables:
         elif scan.table == tables.BUCKETS.name:
             pages = self._encode_pages(bucket_rows(objects, self._access, scan), scan)
         else:
-            pages = ObjectScan(objects, self._access, self._throttle, scan).pages()
+            pages = ObjectScan(objects, self._access, self._throttle, scan).iter_pages()
         async with aclosing(pages):
             async for page in pages:
                 yield page

@@ -7,7 +7,7 @@ from typing import Any
 
 import grpc
 
-from dwd.api.admin.job_access import require_job
+from dwd.api.admin.job_access import require_job_permission
 from dwd.api.admin.rpc.jobs import job_info
 from dwd.base.errors import NotFound
 from dwd.base.ids import JobId, job_name
@@ -33,7 +33,7 @@ class RegionUpgradesServicer(region_upgrades_pb2_grpc.RegionUpgradesServicer):
 
     async def ApproveRegionWeight(self, request: pb.ApproveRegionWeightRequest, context: Context) -> pb.RegionUpgrade:
         peer = peer_of(context)
-        require_job(self._context.role_of(peer), REGIONS)
+        require_job_permission(self._context.role_of(peer), REGIONS)
         await self._rollouts.approve(request.region, request.percent, by=str(peer))
         return await self._read_status()
 

@@ -13,13 +13,13 @@ from typing import Any, TypeVar
 import grpc
 
 from dwd.api.admin.events.reader import LEADER_SECONDS
-from dwd.api.admin.job_access import require_job
+from dwd.api.admin.job_access import require_job_permission
 from dwd.api.admin.rpc.jobs import job_info
 from dwd.api.admin.rpc.status import cluster_status
 from dwd.base.errors import Busy, DeadlineExceeded, NotFound, Unavailable
 from dwd.base.ids import CONTROL_GROUP, JobId, job_name
 from dwd.base.migrations import Description
-from dwd.base.releases import Release, series_at
+from dwd.base.releases import Release, series_for_active_version
 from dwd.base.units import natural_sort_key
 from dwd.base.version import VERSION
 from dwd.features.context import FeatureContext
@@ -31,7 +31,7 @@ from dwd.features.upgrade.core.values import FINALIZE, ROLL, NodeUpgrade, Phase,
 from dwd.features.upgrade.migrations.engine import MigrationEngine
 from dwd.features.upgrade.migrations.status import MigrationStatus, State
 from dwd.features.upgrade.offline.catalogue import OFFLINE
-from dwd.features.upgrade.rollback import UNCHECKED, describe_obstacle
+from dwd.features.upgrade.rollback import UNCHECKED, describe_rollback_obstacle
 from dwd.features.upgrade.store import UpgradeStore
 from dwd.features.upgrade.wiring import upgrade_service
 from dwd.meta.core.migrations.catalogue import MIGRATIONS
@@ -49,7 +49,7 @@ class UpgradesServicer(upgrades_pb2_grpc.UpgradesServicer):
         self._context, self._service = context, upgrade_service(context)
 
     async def CheckUpgrade(self, request: pb.CheckUpgradeRequest, context: Context) -> pb.CheckUpgradeReply:
-        require_job(self._context.role_of(peer_of(context)), ROLL)
+        require_job_permission(self._context.role_of(peer_of(context)), ROLL)
         spec = parse_spec(request.arguments, method=self._service.method)
         findings = await self._service.findings(spec)
         blocking, reply = list_blocking_checks(findings, spec.waived), pb.CheckUpgradeReply()
@@ -61,7 +61,7 @@ class UpgradesServicer(upgrades_pb2_grpc.UpgradesServicer):
         return reply
 
     async def ShowUpgrade(self, request: pb.ShowUpgradeRequest, context: Context) -> pb.UpgradeStatus:
-        return await upgrade_status(self._context, request.number)
+        return await read_upgrade_status(self._context, request.number)
 
     async def ListUpgrades(self, request: pb.ListUpgradesRequest, context: Context) -> pb.ListUpgradesReply:
         upgrades, _ = await read_upgrade_history(self._context)
@@ -92,7 +92,7 @@ class UpgradesServicer(upgrades_pb2_grpc.UpgradesServicer):
             kind = row.kind
         else:
             kind = FINALIZE if (await self._service.store.require_newest()).phase is Phase.FINALIZING else ROLL
-        require_job(self._context.role_of(peer_of(context)), kind)
+        require_job_permission(self._context.role_of(peer_of(context)), kind)
 
 
 async def list_migrations(engine: MigrationEngine, active: int) -> pb.ListMigrationsReply:
@@ -141,7 +141,7 @@ def _encode_migration_status(status: MigrationStatus) -> pb.MigrationInfo:
     return info
 
 
-async def upgrade_status(context: FeatureContext, number: int) -> pb.UpgradeStatus:
+async def read_upgrade_status(context: FeatureContext, number: int) -> pb.UpgradeStatus:
     """Returns the status of upgrade `number`, or of the newest if it is 0. Raises NotFound.
 
     The summary always describes the current cluster, whichever upgrade is shown.
@@ -154,7 +154,7 @@ async def upgrade_status(context: FeatureContext, number: int) -> pb.UpgradeStat
     if number and shown is None:
         raise NotFound("upgrade.not_found", f"upgrade {number} not found", hint="see `dwctl upgrade history`")
     job, active = find_upgrade_job(view.live_jobs()), context.meta.version(CONTROL_GROUP)
-    finalized = series_at(active)
+    finalized = series_for_active_version(active)
     status = status_of(newest, job, {Release.parse(node.version) for node in nodes if node.version}, finalized)
     reply = pb.UpgradeStatus(
         summary=status.summary,
@@ -180,7 +180,7 @@ async def upgrade_status(context: FeatureContext, number: int) -> pb.UpgradeStat
                 shown, active, (*(migration.description for migration in MIGRATIONS), *OFFLINE.descriptions)
             )
         if reply.way_back.startswith("open"):
-            reply.way_back = UNCHECKED if stale else await describe_obstacle(context.jobs) or reply.way_back
+            reply.way_back = UNCHECKED if stale else await describe_rollback_obstacle(context.jobs) or reply.way_back
         reply.passages.extend(map(_encode_node_upgrade, node_upgrades))
     return reply
 

@@ -16,7 +16,7 @@ from dwd.base.installation import Fitness, Installation
 from dwd.base.policy import Goal
 from dwd.base.releases import SERIES, Release, Series
 from dwd.base.slo.objectives import Unit
-from dwd.base.units import DAY_SECONDS, GIB, counted, first_few, format_bytes, format_duration, format_time_left
+from dwd.base.units import DAY_SECONDS, GIB, counted, format_bytes, format_duration, format_time_left, join_first_few
 from dwd.cluster.decommission.core.facts import group_name
 from dwd.cluster.survival.core.goals import BucketGoal, GoalState, GoalStatus
 from dwd.cluster.survival.core.loss_analysis import LossAnalysis
@@ -118,10 +118,10 @@ def build_unknown_result(check: Check, why: str) -> PreflightResult:
 def check_nodes(daemons: Sequence[Daemon]) -> PreflightResult:
     if down := [daemon.name for daemon in daemons if not daemon.up]:
         hint = f"restart or remove the node; see `dwctl why {down[0]}`"
-        return build_failed_result(Check.NODES, [f"no response from {first_few(down)}"], hint)
+        return build_failed_result(Check.NODES, [f"no response from {join_first_few(down)}"], hint)
     if failed_over := [daemon.name for daemon in daemons if daemon.failed_over]:
         hint = f"fail it back with `dwctl failover node {failed_over[0]} --return`"
-        return build_failed_result(Check.NODES, [f"failed over: {first_few(failed_over)}"], hint)
+        return build_failed_result(Check.NODES, [f"failed over: {join_first_few(failed_over)}"], hint)
     return build_passed_result(Check.NODES, f"{len(daemons)} of {len(daemons)} nodes are up")
 
 
@@ -317,7 +317,7 @@ def check_versions(
         return build_failed_result(Check.VERSIONS, [f"{target} is older than the running release {earlier[-1]}"], hint)
     if len(earlier) > 1:
         hint = f"switch every node to {earlier[-1]} first, so that there is a single release to roll back to"
-        return build_failed_result(Check.VERSIONS, [f"the nodes run {first_few(earlier)}"], hint)
+        return build_failed_result(Check.VERSIONS, [f"the nodes run {join_first_few(earlier)}"], hint)
     return _check_upgrade_path(earlier[0], target, finalized, _find_previous_series(target, earlier[0], sites))
 
 
@@ -356,14 +356,14 @@ def check_installed(target: Release, sites: Sequence[NodeInspection]) -> Preflig
     Even a node that was switched manually needs the earlier release, for a rollback.
     """
     if silent := [site for site in sites if site.silence and not site.installation]:
-        fault = f"cannot inspect {first_few(site.node for site in silent)}: {silent[0].silence}"
+        fault = f"cannot inspect {join_first_few(site.node for site in silent)}: {silent[0].silence}"
         return build_failed_result(
             Check.INSTALLED, [fault], "slots require `dwd slot run` on every node; see also --method"
         )
     installations = {site.node: site.installation for site in sites if site.installation}
     for release in (target, *sorted({slots.active for slots in installations.values()} - {target})):
         if lacking := [node for node, slots in installations.items() if release not in slots.installed]:
-            fault = f"{release} is not installed on {first_few(lacking)}"
+            fault = f"{release} is not installed on {join_first_few(lacking)}"
             return build_failed_result(Check.INSTALLED, [fault], "run `dwd slot install` there")
     if len(installations) < len(sites):
         return build_passed_result(
@@ -379,7 +379,7 @@ def check_configuration(target: Release, sites: Sequence[NodeInspection]) -> Pre
         )
     if unchecked := [site.node for site in sites if site.fitness is None]:
         return build_passed_result(
-            Check.CONFIGURATION, f"not checked: could not run {target} on {first_few(unchecked)}"
+            Check.CONFIGURATION, f"not checked: could not run {target} on {join_first_few(unchecked)}"
         )
     return build_passed_result(Check.CONFIGURATION, f"{target} accepts the settings, ports and data of every node")
 

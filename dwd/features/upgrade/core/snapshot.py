@@ -7,7 +7,7 @@ from dataclasses import field
 
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId
-from dwd.base.units import counted, first_few
+from dwd.base.units import counted, join_first_few
 from dwd.cluster.decommission.core.facts import group_name
 from dwd.meta.core.control.rows import Liveness, NodeRow
 
@@ -75,7 +75,7 @@ class ClusterSnapshot:
 
     def describe_leaderless(self) -> str:
         names = [group_name(group) for group, state in self.groups.items() if state is None]
-        return f"no leader for {first_few(names)}" if names else ""
+        return f"no leader for {join_first_few(names)}" if names else ""
 
     def commit_indexes(self) -> dict[GroupId, int]:
         return {group: state.commit for group, state in self.groups.items() if state is not None}
@@ -96,7 +96,7 @@ def explain_not_caught_up(snapshot: ClusterSnapshot, node: NodeSnapshot, marks: 
         for group, state in snapshot.groups.items()
         if state is not None and node.name in state.members and node.applied.get(group, -1) < marks.get(group, 0)
     ]
-    return snapshot.describe_leaderless() or (f"{node.name} is behind in {first_few(behind)}" if behind else "")
+    return snapshot.describe_leaderless() or (f"{node.name} is behind in {join_first_few(behind)}" if behind else "")
 
 
 def explain_pending_repair(snapshot: ClusterSnapshot, allowed: int = 0) -> str:
@@ -117,12 +117,12 @@ def explain_quorum_loss(snapshot: ClusterSnapshot, going: Collection[str]) -> st
         left = {name for name in voters if name not in going and group in snapshot.nodes[name].applied}
         if state and voters and (2 * len(left) <= len(voters) or left <= state.witnesses):
             stopped.append(group_name(group))
-    return f"{first_few(stopped)} would have no quorum" if stopped else ""
+    return f"{join_first_few(stopped)} would have no quorum" if stopped else ""
 
 
 def explain_unhealthy(snapshot: ClusterSnapshot, *, apart: Collection[str] = ()) -> str:
     """Returns why some node is unhealthy, or an empty string. Ignores the nodes in `apart`."""
     if silent := [name for name in snapshot.list_unresponsive() if name not in apart]:
-        return f"no response from {first_few(silent)}"
+        return f"no response from {join_first_few(silent)}"
     faults = (explain_not_caught_up(snapshot, node, {}) for name, node in snapshot.nodes.items() if name not in apart)
     return next(filter(None, faults), "")

@@ -12,7 +12,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, job_name
 from dwd.base.migrations import Description
 from dwd.base.releases import SERIES, Release, Series, skips_a_series
-from dwd.base.units import counted, first_few, format_time
+from dwd.base.units import counted, format_time, join_first_few
 from dwd.features.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, Phase, Upgrade
 from dwd.meta.core.control.job_rows import JobRow, JobState
 
@@ -63,7 +63,7 @@ def upgrade_status(
         return UpgradeStatus(summary=summary, waits=Waits.OPERATOR if paused else Waits.ITSELF, next=_RESUME * paused)
     releases = sorted(set(running))
     if len(releases) > 1:
-        summary = f"the nodes run {first_few(releases)}, and no upgrade is in progress"
+        summary = f"the nodes run {join_first_few(releases)}, and no upgrade is in progress"
         return UpgradeStatus(summary=summary, waits=Waits.OPERATOR, next=f"dwctl upgrade plan {releases[-1]}")
     if releases and releases[0].series != finalized.name:
         summary = f"the nodes run {releases[0]}, but the cluster is still finalized at {finalized.name}"

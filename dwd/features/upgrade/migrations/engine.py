@@ -131,7 +131,7 @@ class MigrationEngine:
     async def require_ready(self) -> None:
         """Raises unless every node runs a binary with exactly these migrations, and the settings allow them."""
         topology = await self._read_topology()
-        if (limit := VERSION_MAX.of(topology)) is not None and limit < self.newest:
+        if (limit := VERSION_MAX.effective_value(topology)) is not None and limit < self.newest:
             message = f"setting {VERSION_MAX.name} pins the cluster at version {limit}"
             raise SafetyRefused("migration.held_back", message, hint=f"run `dwctl settings unset {VERSION_MAX.name}`")
         replies = await self._query_versions(topology)

@@ -174,7 +174,7 @@ class Migrator:
     def _read_format(self, store: Store) -> int:
         """Returns the store's format, or 0 if it is missing or damaged, in which case its owner recreates it."""
         with suppress(Corrupt):
-            return format_of(store.path, self.vfs) if self.files.exists(store.path) else 0
+            return read_store_format(store.path, self.vfs) if self.files.exists(store.path) else 0
         return 0
 
     def _apply(self, migration: Reformatting, run: Run, history: MigrationHistory | None) -> Run:
@@ -213,7 +213,7 @@ class Migrator:
         )
 
 
-def format_of(path: Path, vfs: str) -> int:
+def read_store_format(path: Path, vfs: str) -> int:
     """Returns the format of a store, or 0 where it has none. Raises StorageFailed, Corrupt."""
     with _translate_errors(f"reading {path}"), closing(_connect(path, vfs)) as store:
         return int(store.pragma("user_version"))

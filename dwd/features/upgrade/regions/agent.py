@@ -18,7 +18,7 @@ from dwd.base.ids import JobId, job_name
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.regions import Federation, Region
 from dwd.base.releases import Release, Series, skips_a_series
-from dwd.base.units import first_few
+from dwd.base.units import join_first_few
 from dwd.features.upgrade.core.arguments import bad_arguments_error, parse_spec
 from dwd.features.upgrade.core.preflight import WAIVABLE, Check, build_failed_result
 from dwd.features.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, Phase, PreflightResult, Upgrade
@@ -130,7 +130,7 @@ class RegionAgent:
             )
         if silent := [region.name for region, series in region_series if not series]:
             hint = (
-                f"no response from region {first_few(silent)}: it must run {self._series().name} or later "
+                f"no response from region {join_first_few(silent)}: it must run {self._series().name} or later "
                 "when it returns"
             )
             return replace(versions, hint=hint)

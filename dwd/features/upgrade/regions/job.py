@@ -17,7 +17,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import job_name
 from dwd.base.json_form import from_json, to_json
 from dwd.base.regions import Region
-from dwd.base.units import first_few, format_duration
+from dwd.base.units import format_duration, join_first_few
 from dwd.features.upgrade.core.values import Phase
 from dwd.features.upgrade.regions.agent import RegionAgent
 from dwd.features.upgrade.regions.core.claims import SUPERSEDED, has_clients, list_takeover_regions
@@ -374,4 +374,4 @@ async def _find_drain_blocker(
     if not others:
         return "no other region can serve its clients"
     status = await failover.gate.fetch_status(matrix.federation.charter, region, *others, without_accounts=True)
-    return f"no other region stores the buckets {first_few(status.stranded)}" if status.stranded else ""
+    return f"no other region stores the buckets {join_first_few(status.stranded)}" if status.stranded else ""

@@ -106,7 +106,7 @@ class Artefact:
         with archive:
             yield cls(archive, trusted)
 
-    def copy(self, wheel: Wheel, target: Path) -> None:
+    def extract_wheel(self, wheel: Wheel, target: Path) -> None:
         """Extracts a wheel to `target`, and verifies the copied bytes against the signed hash.
 
         Unlike the artifact, the copy cannot be changed by anyone else after the check. Raises Corrupt, OSError.

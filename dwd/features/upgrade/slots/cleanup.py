@@ -49,7 +49,7 @@ def prune(release_dir: ReleaseDirectory, activation: ActivationRecord | None) ->
         release_dir.remove_leftovers(".old-*")
     if activation is None:
         return PruneResult(removed=(), kept=dict.fromkeys(release_dir.releases(), "no release is active yet"))
-    active = release_dir.slot(
+    active = release_dir.require_slot(
         Release.parse(activation.release)
     ).release  # all slots are older than a name that was made up
     # The daemon's user can write the activation record, so that alone never justifies removing the previous release.

@@ -54,7 +54,7 @@ def require_trusted_owner(environment: Path) -> None:
         )
 
 
-def libraries_of(environment: Path) -> Path:
+def find_site_packages(environment: Path) -> Path:
     """Returns where another environment keeps its packages. Raises InvalidArgument, SafetyRefused."""
     require_trusted_owner(environment)
     packages = environment.resolve() / _PACKAGES

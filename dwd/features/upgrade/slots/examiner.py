@@ -70,7 +70,7 @@ class Examiner:
 
     async def examine(self, release: Release) -> Fitness:
         """Returns whether the release can run here. Raises NotFound."""
-        slot = self._release_dir.slot(release)
+        slot = self._release_dir.require_slot(release)
         known = (series for series in SERIES if series.name == release.series)
         series = next(known, Series(name=release.series, follows="", version=0))
         try:

@@ -49,12 +49,12 @@ def install(
     Raises AlreadyExists for another build of the release, and as `Artefact.open` and `ReleaseDirectory.lock_for_change`
     do.
     """
-    lent = libraries and environment.libraries_of(libraries)
+    lent = libraries and environment.find_site_packages(libraries)
     with release_dir.lock_for_change(), Artefact.open(path, release_dir.read_trusted_keys()) as artefact:
         origin = Origin(manifest=artefact.manifest, signer=artefact.signer, libraries=str(lent or ""))
         slot = release_dir.locate_slot(Release.parse(origin.manifest.release))
         if os.path.lexists(slot.path):
-            if (existing := slot.origin()) is None or existing.manifest != origin.manifest:
+            if (existing := slot.read_origin()) is None or existing.manifest != origin.manifest:
                 raise _make_exists_error(slot)
             return InstallResult(slot=slot, changed=False)
         environment.require_compatible_wheels(wheel.name for wheel in origin.manifest.wheels)
@@ -116,7 +116,7 @@ def _unpack(artefact: Artefact, root: Path, libraries: Path | None, report: Call
         copy, done = root / PROGRESS / wheel.name, root / PROGRESS / f"{wheel.name}.done"
         if not portable.exists(done):
             report(f"unpacking {wheel.name} ({number} of {len(artefact.manifest.wheels)})")
-            artefact.copy(wheel, copy)
+            artefact.extract_wheel(wheel, copy)
             environment.unpack(copy, root)
             copy.unlink()
             done.touch()

@@ -59,7 +59,7 @@ class Slot:
         """The path of the slot's `dwd` script. Unlike module names, the script's name is stable across releases."""
         return self.path / "bin" / "dwd"
 
-    def origin(self) -> Origin | None:
+    def read_origin(self) -> Origin | None:
         try:
             return from_json(Origin, (self.path / ORIGIN).read_bytes())
         except (OSError, Corrupt):
@@ -81,7 +81,7 @@ class ReleaseDirectory:
         """Returns the release's slot, whether or not the release is installed."""
         return Slot(release=release, path=self.root / str(release))
 
-    def slot(self, release: Release) -> Slot:
+    def require_slot(self, release: Release) -> Slot:
         """Returns the slot of an installed release. Raises NotFound."""
         if release not in (installed := self.releases()):
             raise NotFound(
@@ -130,7 +130,7 @@ class ReleaseDirectory:
     def remove(self, release: Release) -> None:
         """Removes a slot, or only the link to an adopted one. Raises NotFound, SafetyRefused while it is in use."""
         with self.lock_for_change(), ExitStack() as held:
-            slot = self.slot(release)
+            slot = self.require_slot(release)
             self._require_no_borrower(slot)
             try:
                 held.enter_context(hold_flock(slot.path, fcntl.LOCK_EX))
@@ -144,7 +144,7 @@ class ReleaseDirectory:
 
     def _require_no_borrower(self, lender: Slot) -> None:
         for release in self.releases():
-            origin = self.locate_slot(release).origin()
+            origin = self.locate_slot(release).read_origin()
             if origin is not None and Path(origin.libraries).is_relative_to(self.root.resolve() / lender.path.name):
                 hint = f"remove {release} first"
                 raise SafetyRefused("slot.in_use", f"{release} uses the libraries of {lender.release}", hint=hint)

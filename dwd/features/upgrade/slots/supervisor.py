@@ -94,7 +94,7 @@ class Supervisor:
 
     def switch(self, release: Release) -> None:
         """Activates the release, and returns once the link is durable. Raises NotFound, StorageFailed, NoSpace."""
-        self._release_dir.slot(release)
+        self._release_dir.require_slot(release)
         activation = stints.record_activation(self._activation, str(release), self._clock.unix_ms())
         if activation != self._written:
             self._link.write(activation)

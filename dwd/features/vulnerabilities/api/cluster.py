@@ -14,7 +14,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
 from dwd.base.json_form import to_json
 from dwd.base.units import natural_sort_key
-from dwd.features.vulnerabilities.api.messages import component_of, scans_of
+from dwd.features.vulnerabilities.api.messages import decode_component, decode_scans
 from dwd.features.vulnerabilities.core.values import Component, NodeScan, ScanOutcome, merge_components
 from dwd.features.vulnerabilities.local_scan import LocalScan
 from dwd.net.rpc.calls import call
@@ -68,12 +68,12 @@ class ClusterScans:
         )
         return Inventory(components=await asyncio.to_thread(_merge_inventories, local, nodes_by_reply), gaps=gaps)
 
-    async def last_scans(self) -> tuple[NodeScan, ...]:
+    async def collect_last_scans(self) -> tuple[NodeScan, ...]:
         scans = [self.own.last_scan()]
 
         async def fetch_scans(stub: AdvisoriesAsyncStub, _name: str, seconds: float) -> None:
             reply = await call(stub.ListScans, pb.ListScansRequest(local=True), seconds=seconds, mutation=False)
-            scans.extend(scans_of(reply))
+            scans.extend(decode_scans(reply))
 
         silent = await self._query_other_nodes(fetch_scans)
         scans += [NodeScan(node=name, verdict=ScanOutcome.UNKNOWN, doubts=(why,)) for name, why in silent.items()]
@@ -81,7 +81,7 @@ class ClusterScans:
 
     async def collect_evidence(self) -> dict[str, bytes]:
         """Returns the SBOM of the cluster and the last scans of its nodes, by the names of their files."""
-        inventory, scans = await asyncio.gather(self.collect_inventory(), self.last_scans())
+        inventory, scans = await asyncio.gather(self.collect_inventory(), self.collect_last_scans())
         sbom, now = await lazy.load("dwd.features.vulnerabilities.core.sbom:sbom"), self._clock.unix_ms()
         return {
             "sbom.cdx.json": await asyncio.to_thread(sbom, inventory.components, now_unix_ms=now, gaps=inventory.gaps),
@@ -114,7 +114,7 @@ def _merge_inventories(local: list[Component], nodes_by_reply: Mapping[bytes, li
         for component in pb.Inventory.FromString(encoded).components
     )
     components = merge_components(
-        [*local, *(replace(component_of(component), places=tuple(names)) for component, names in reply)]
+        [*local, *(replace(decode_component(component), places=tuple(names)) for component, names in reply)]
     )
     return tuple(
         replace(component, places=tuple(sorted(component.places, key=natural_sort_key))) for component in components

@@ -22,7 +22,7 @@ def component_message(one: Component) -> pb.SoftwareComponent:
     return pb.SoftwareComponent(**asdict(one))
 
 
-def component_of(sent: pb.SoftwareComponent) -> Component:
+def decode_component(sent: pb.SoftwareComponent) -> Component:
     places, needs = tuple(sent.places), tuple(sent.needs)
     return Component(
         name=sent.name, version=sent.version, cpe=sent.cpe, places=places, licence=sent.licence, needs=needs
@@ -62,7 +62,7 @@ def scans_message(scans: Iterable[NodeScan]) -> pb.ListScansReply:
     return reply
 
 
-def scans_of(reply: pb.ListScansReply) -> Iterator[NodeScan]:
+def decode_scans(reply: pb.ListScansReply) -> Iterator[NodeScan]:
     for scan in reply.scans:
         yield NodeScan(
             node=scan.node,
@@ -83,7 +83,7 @@ def _decode_finding(sent: pb.ScanFinding) -> Vulnerability:
     return Vulnerability(
         id=sent.id,
         aliases=tuple(sent.aliases),
-        component=component_of(sent.component),
+        component=decode_component(sent.component),
         summary=sent.summary,
         rating=Rating(severity=Severity(sent.severity), score=score, vector=sent.vector) if rated else None,
         fixed_in=sent.fixed_in,

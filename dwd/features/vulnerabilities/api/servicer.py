@@ -32,5 +32,5 @@ class AdvisoriesServicer(advisories_pb2_grpc.AdvisoriesServicer):
         return pb.Inventory(components=components, gaps=inventory.gaps)
 
     async def ListScans(self, request: pb.ListScansRequest, context: Context) -> pb.ListScansReply:
-        scans = (self._scans.own.last_scan(),) if request.local else await self._scans.last_scans()
+        scans = (self._scans.own.last_scan(),) if request.local else await self._scans.collect_last_scans()
         return await asyncio.to_thread(scans_message, scans)

@@ -20,7 +20,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 from dwd.base.errors import Corrupt, InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
-from dwd.base.units import DAY_MS, MIB, counted, first_few, format_time
+from dwd.base.units import DAY_MS, MIB, counted, format_time, join_first_few
 from dwd.features.vulnerabilities.core.values import Advisory, AdvisorySet, Component
 
 MAGIC = b"dwd advisories 1\n"
@@ -95,7 +95,7 @@ def look_up_advisories(
     if lacking := sorted(
         {component.name for component in components if component.cpe and component.cpe not in head.products}
     ):
-        doubts.append(f"the database was built without NVD, so it does not cover {first_few(lacking, 10)}")
+        doubts.append(f"the database was built without NVD, so it does not cover {join_first_few(lacking, 10)}")
     if head.by_cpe_only and any(component.cpe in head.products for component in components):
         doubts.append("the database lacks CVEs that have no CPE; rebuild it with this release")
     total = counted(head.count, "advisory", "advisories", commas=True)

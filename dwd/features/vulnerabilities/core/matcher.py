@@ -38,7 +38,7 @@ def day_of(unix_ms: int) -> date:
     return datetime.fromtimestamp(unix_ms / 1000, UTC).date()
 
 
-def evaluate(
+def evaluate_components(
     components: Sequence[Component],
     knowledge: AdvisorySet,
     *,

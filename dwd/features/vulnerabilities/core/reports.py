@@ -14,7 +14,7 @@ from urllib.parse import quote
 from dwd.base.formats.advisories import Severity
 from dwd.base.reports.html_form import as_html
 from dwd.base.reports.sheet import Section, Sheet
-from dwd.base.units import counted, first_few, format_time
+from dwd.base.units import counted, format_time, join_first_few
 from dwd.base.version import VERSION
 from dwd.features.vulnerabilities.core.values import Scan, Vulnerability
 
@@ -24,7 +24,7 @@ _SCORES = {Severity.LOW: 2.0, Severity.MEDIUM: 5.5, Severity.HIGH: 8.0, Severity
 """The score to report for a finding that has a severity but no CVSS score. GitHub sorts findings by score."""
 
 
-def severity_counts(findings: Iterable[Vulnerability]) -> str:
+def format_severity_counts(findings: Iterable[Vulnerability]) -> str:
     """Returns words like "1 critical, 2 low, 1 ignored"."""
     counts = Counter("ignored" if finding.ignored else finding.severity for finding in findings)
     return ", ".join(f"{count} {kind}" for kind, count in counts.items())
@@ -32,7 +32,7 @@ def severity_counts(findings: Iterable[Vulnerability]) -> str:
 
 def summarize_scan(scan: Scan) -> str:
     findings_text = (
-        f"{counted(len(scan.findings), 'finding')} ({severity_counts(scan.findings)})"
+        f"{counted(len(scan.findings), 'finding')} ({format_severity_counts(scan.findings)})"
         if scan.findings
         else "no findings"
     )
@@ -60,7 +60,7 @@ def render_scan_html(scan: Scan) -> bytes:
     ]
     head = ("Advisory", "Severity", "Component", "Fixed in", "State", "Summary")
     components = [
-        (component.name, component.version, component.licence, first_few(component.places))
+        (component.name, component.version, component.licence, join_first_few(component.places))
         for component in scan.components
     ]
     sections = (

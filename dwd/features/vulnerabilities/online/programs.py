@@ -17,7 +17,7 @@ from pathlib import Path
 from packaging.utils import canonicalize_name
 
 from dwd.base.errors import Corrupt, Unavailable
-from dwd.base.units import KIB, MIB, first_few
+from dwd.base.units import KIB, MIB, join_first_few
 from dwd.features.vulnerabilities.core.external import ExternalModel, Word, read
 from dwd.features.vulnerabilities.core.reports import YANKED
 from dwd.features.vulnerabilities.core.values import Advisory, Component, VersionRange, sanitize_text
@@ -112,7 +112,7 @@ def _split_batches(packages: Iterable[Component]) -> list[list[Component]]:
 
 def _require_all(batch: Iterable[Component], answered: Iterable[str]) -> None:
     if lacking := sorted({package.name for package in batch}.difference(answered)):
-        raise Corrupt("advisories.malformed", f"the report does not cover {first_few(lacking)}")
+        raise Corrupt("advisories.malformed", f"the report does not cover {join_first_few(lacking)}")
 
 
 def _build_advisory(reported: _Vulnerability, package: Component) -> Advisory:

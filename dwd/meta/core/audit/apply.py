@@ -13,7 +13,7 @@ from typing import assert_never
 
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.formats.audit.merkle import Tree
-from dwd.base.formats.audit.records import GENESIS, HASH_BYTES, record_hash
+from dwd.base.formats.audit.records import GENESIS, HASH_BYTES, hash_record
 from dwd.base.formats.audit.roots import ROOT_RECORDS_MAX
 from dwd.base.ids import Stamp, stamp_ms
 from dwd.base.units import HOUR_MS
@@ -82,7 +82,7 @@ class _Chain:
         )
         digest, add_leaf = row.hash, self._tree.add
         for sequence, event in enumerate(acts, row.last + 1):
-            digest = record_hash(sequence, stamp, node, digest, event)
+            digest = hash_record(sequence, stamp, node, digest, event)
             add_leaf(digest)
         row.last, row.hash, row.stamp = row.last + len(acts), digest, stamp
 

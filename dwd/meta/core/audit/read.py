@@ -12,7 +12,7 @@ from typing import Any
 
 from dwd.base.errors import Corrupt, InvalidArgument, NotFound
 from dwd.base.formats.audit.events import TEXT_FIELDS, split_event
-from dwd.base.formats.audit.records import record_hash
+from dwd.base.formats.audit.records import hash_record
 from dwd.base.ids import Stamp
 from dwd.base.units import MIB
 from dwd.meta.core.audit.chunks import INDEXED, PACKED_HEAD, hash_search_term, split_events
@@ -189,7 +189,7 @@ def _verify_chunk(reader: Reader, trail: AuditLogRow, chunk: Row) -> tuple[list[
         raise _build_chain_error(first)
     events, hashes = split_events(joined), [digest]
     for sequence, event in enumerate(events, first):
-        digest = record_hash(sequence, stamp, node, digest, event)
+        digest = hash_record(sequence, stamp, node, digest, event)
         hashes.append(digest)
     after = first + len(events)
     expected = (

@@ -73,7 +73,7 @@ def _write_ranges(control: Control, epoch: int, ranges: Sequence[ShardRange]) ->
 def set_setting(control: Control, command: SetSetting, at: At) -> Receipt:
     check_name(command.name, "a setting's name")
     check_text(command.value)
-    present = settings.stored_text(control.tx, command.name)
+    present = settings.read_setting(control.tx, command.name)
     if command.expected is not None and present not in {command.expected, command.value}:
         raise Conflict("meta.setting_changed", f"the setting {command.name} was changed meanwhile")
     settings.require_room(control.tx, bool(command.value) - bool(present))

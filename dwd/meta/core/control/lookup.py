@@ -22,7 +22,7 @@ def node_named(topology: Topology, wanted: str) -> NodeRow:
     return by_id[resolve_id_prefix(wanted, {text: row.name for text, row in by_id.items()}, what="node", see=NODES)]
 
 
-def zone_named(topology: Topology, wanted: str) -> tuple[NodeRow, ...]:
+def nodes_in_zone(topology: Topology, wanted: str) -> tuple[NodeRow, ...]:
     """Returns the nodes of the zone. Raises NotFound."""
     rows = tuple(row for row in topology.nodes if row.domain.zone == wanted)
     if not rows:

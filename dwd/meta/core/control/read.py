@@ -88,21 +88,21 @@ def answer(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR09
         case queries.ListApiTokens():
             return api_tokens.list_api_tokens(reader, query)
         case queries.ListRemotes():
-            return remotes.remotes(reader)
+            return remotes.list_remotes(reader)
         case SumTallies() | ListTallies():
-            return table.answer(reader, query)
+            return table.run_query(reader, query)
         case ListRecords():
             return records.list_records(reader, query)
         case ListEvents() | GetEvent():
             return events.answer(reader, query)
         case queries.GetJoinToken():
-            return join_token(reader, query.token)
+            return read_join_token(reader, query.token)
         case queries.GetJob():
             return job(reader, query.job)
         case queries.ListJobs():
             return jobs(reader, query)
         case _ if isinstance(query, FederationQuery):
-            return shared.answer(reader, query)
+            return shared.run_query(reader, query)
         case _:
             raise VersionRefused(
                 "meta.query_unknown", f"the control group does not support the query {type(query).__name__}"
@@ -317,7 +317,7 @@ def admin_keys(reader: Reader, limit: int) -> tuple[queries.AccessKeyAnswer, ...
     return tuple(access_key(reader, row[0]) for row in list(rows))
 
 
-def join_token(reader: Reader, token: str) -> queries.JoinTokenAnswer:
+def read_join_token(reader: Reader, token: str) -> queries.JoinTokenAnswer:
     row = reader.row("SELECT token, digest, expires_unix_ms, used_by FROM join_tokens WHERE token = ?", (token,))
     if row is None:
         return queries.JoinTokenAnswer(token=None)

@@ -116,7 +116,7 @@ def remove_remote(control: Control, command: RemoveRemote, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp, existed=True)
 
 
-def remotes(reader: Reader) -> RemotesAnswer:
+def list_remotes(reader: Reader) -> RemotesAnswer:
     """Returns all remotes in name order."""
     if not is_supported(reader):
         return RemotesAnswer(remotes=())

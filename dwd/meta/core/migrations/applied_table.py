@@ -65,7 +65,7 @@ def merge_attached_rows(tx: Tx) -> None:
         tx.run(_COMBINE, (MigrationStage.DONE, MigrationStage.WALKING))
 
 
-def answer(reader: Reader, query: GetLedger | CountRows) -> Ledger | RowCount:
+def run_query(reader: Reader, query: GetLedger | CountRows) -> Ledger | RowCount:
     if isinstance(query, GetLedger):
         return read(reader)
     present = [table for table in query.tables if has_table(reader, table)]

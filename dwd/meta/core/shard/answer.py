@@ -97,7 +97,7 @@ def answer(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR09
     """Runs a query, and raises the errors that it documents. Raises VersionRefused if shards do not support it."""
     match query:
         case queries.HeadObject():
-            return read_objects.head(reader, query)
+            return read_objects.head_object(reader, query)
         case queries.GetObject():
             return read_objects.get(reader, query)
         case queries.GetBlocks():
@@ -117,7 +117,7 @@ def answer(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR09
         case commands.DueBlocks():
             return read_blocks.list_pending_transitions(reader, query)
         case commands.DueRestores() | commands.GetSchemeUse():
-            return archive.answer(reader, query)
+            return archive.run_query(reader, query)
         case commands.GetCursor():
             return cursors.read_cursor(reader, query)
         case queries.FindCompleted():
@@ -150,19 +150,19 @@ def _run_worker_query(reader: Reader, query: Query[object]) -> object:  # noqa: 
         case queries.RepairPage():
             return read_blocks.list_blocks_to_repair(reader, query)
         case queries.BlockPage():
-            return read_blocks.block_page(reader, query)
+            return read_blocks.list_blocks(reader, query)
         case queries.BucketBlocks():
-            return read_blocks.bucket_blocks(reader, query)
+            return read_blocks.list_bucket_blocks(reader, query)
         case queries.FindBlocks():
             return read_blocks.find_blocks(reader, query)
         case queries.CountPlaced():
-            return read_blocks.count_placed(reader, query)
+            return read_blocks.count_blocks_on_devices(reader, query)
         case queries.ChangesPage():
             return read_changes.read_change_feed(reader, query)
         case FindBundle() | NextDueBundle():
             return read_bundles.answer(reader, query)
         case FindNames():
-            return read_bundles.find_names(reader, query)
+            return read_bundles.find_original_ids(reader, query)
         case InspectVersions():
             return read_placing.inspect(reader, query)
         case queries.GetFences():

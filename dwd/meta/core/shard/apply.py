@@ -95,7 +95,7 @@ def apply(shard: Shard, command: commands.ShardCommand, at: At) -> Receipt:  # n
         case commands.CopyInsideShard():
             return put.copy_inside_shard(shard, command, at)
         case SharePart():
-            return uploads.share_part(shard, command, at)
+            return uploads.copy_part_by_reference(shard, command, at)
         case commands.CreateUpload():
             return uploads.create_upload(shard, command, at)
         case commands.CompleteUpload():

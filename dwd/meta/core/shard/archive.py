@@ -12,7 +12,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import classes, deferred_moves, moves, versions
 from dwd.meta.core.shard.commands import DueRestores, GetSchemeUse, Restored, RestoresAnswer, RestoreVersion, SchemeUse
-from dwd.meta.core.shard.read_objects import page_limit
+from dwd.meta.core.shard.read_objects import cap_page_limit
 from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.state import Shard, check_metadata
 from dwd.meta.core.tx import At, Reader
@@ -46,17 +46,17 @@ def restore_version(shard: Shard, command: RestoreVersion, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp, count=1)
 
 
-def answer(reader: Reader, query: DueRestores | GetSchemeUse) -> RestoresAnswer | SchemeUse:
+def run_query(reader: Reader, query: DueRestores | GetSchemeUse) -> RestoresAnswer | SchemeUse:
     return _list_due_restores(reader, query) if isinstance(query, DueRestores) else _count_scheme_use(reader, query)
 
 
 def _list_due_restores(reader: Reader, query: DueRestores) -> RestoresAnswer:
-    if not classes.has_remote_tiers(reader):
+    if not classes.supports_remote_tiers(reader):
         return RestoresAnswer(restored=(), next_unix_ms=0)
     rows = reader.rows(
         "SELECT bucket, key, version, until FROM restores INDEXED BY restores_until WHERE until > ? AND until <= ?"
         f" AND {bounds.own_rows_sql(reader)} ORDER BY until, bucket, key, version LIMIT ?",
-        (deferred_moves.read_due_threshold(reader), query.before_unix_ms, page_limit(query.limit)),
+        (deferred_moves.read_due_threshold(reader), query.before_unix_ms, cap_page_limit(query.limit)),
     )
     restored = tuple(Restored(bucket=b, key=k.decode(), version=v, until_unix_ms=until) for b, k, v, until in rows)
     following = reader.row("SELECT min(until) FROM restores WHERE until > ?", (query.before_unix_ms,))

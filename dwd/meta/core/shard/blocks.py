@@ -18,7 +18,7 @@ import struct
 from collections.abc import Sequence
 from dataclasses import replace
 
-from dwd.base.blocks import Handoff, StoredBlock, is_remote_tier_profile, placement_of
+from dwd.base.blocks import Handoff, StoredBlock, get_placement_bits, is_remote_tier_profile
 from dwd.base.errors import Conflict, InvalidArgument, InvariantViolation, NotFound
 from dwd.base.ids import BLOCK_ID_BYTES, BlockId, DeviceId, LayoutEpoch, Stamp, stamp_ms
 from dwd.base.limits import BLOCKS_PER_ROW_MAX, ORPHAN_GRACE_SECONDS
@@ -26,7 +26,7 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import classes
 from dwd.meta.core.shard.bundles import members
 from dwd.meta.core.shard.commands import AckGc, AdvanceBlocks, FenceLayouts, ReplaceBlock, UpdateBlock, UpdateBlocks
-from dwd.meta.core.shard.state import Shard, require_one
+from dwd.meta.core.shard.state import Shard, require_one_row_changed
 from dwd.meta.core.tx import At, Reader, Row, Value
 
 ORPHAN_GRACE_MS = ORPHAN_GRACE_SECONDS * 1000
@@ -77,7 +77,7 @@ def decode_handoffs(encoded: bytes) -> tuple[Handoff, ...]:
 
 def find_block(reader: Reader, block: BlockId) -> Row | None:
     """Returns the OWNED_COLUMNS of the block with exactly this ID, without following renames."""
-    return reader.row(_FIND, (placement_of(block), block))
+    return reader.row(_FIND, (get_placement_bits(block), block))
 
 
 def find_by_original_id(reader: Reader, name: BlockId) -> Row | None:
@@ -110,7 +110,7 @@ def check_new(shard: Shard, blocks: Sequence[StoredBlock], at: At) -> None:
 
 def _reject_retiring_layout(shard: Shard, epoch: LayoutEpoch) -> None:
     """Raises Conflict if the layout is being retired. A block placed with that layout could not be located later."""
-    fence = shard.layout_fence()
+    fence = shard.oldest_allowed_layout()
     if epoch < fence:
         raise Conflict("meta.layout_fenced", f"layout {epoch} is retiring; store it anew", fence=fence)  # stored text
 
@@ -132,7 +132,7 @@ def check_shape(stored: StoredBlock) -> None:
 def add(shard: Shard, blocks: Sequence[StoredBlock], bucket: str, key: bytes, storage_class: str = "") -> None:
     """Inserts block rows with one reference each. Call `check_new` and `classes.check` first."""
     if storage_class:
-        classes.note(shard.tx, (b.block for b in blocks), storage_class, due=shard.has_remote_tiers())
+        classes.note(shard.tx, (b.block for b in blocks), storage_class, due=shard.supports_remote_tiers())
     shard.tx.run_many(
         _INSERT,
         [_encode_row(b, 1, bucket, key, None) for b in blocks],
@@ -169,9 +169,9 @@ def _require_block(shard: Shard, name: BlockId) -> Row:
 def change_refs(shard: Shard, row: Row, change: int) -> None:
     shard.tx.run(
         "UPDATE blocks SET refs = refs + ? WHERE place = ? AND block = ?",
-        (change, placement_of(BlockId(row[0])), row[0]),
+        (change, get_placement_bits(BlockId(row[0])), row[0]),
     )
-    require_one(shard.tx.changed(), "counting a reference")
+    require_one_row_changed(shard.tx.changed(), "counting a reference")
 
 
 def queue_for_gc(shard: Shard, row: Row, at: At) -> None:
@@ -185,7 +185,7 @@ def queue_for_gc(shard: Shard, row: Row, at: At) -> None:
 
 def delete_block_row(shard: Shard, row: Row) -> None:
     """Deletes a block's row and subtracts it from all counters. Its fragments stay on the devices."""
-    shard.tx.run("DELETE FROM blocks WHERE place = ? AND block = ?", (placement_of(BlockId(row[0])), row[0]))
+    shard.tx.run("DELETE FROM blocks WHERE place = ? AND block = ?", (get_placement_bits(BlockId(row[0])), row[0]))
     if row[NAME] is not None:
         shard.tx.run("DELETE FROM renamed WHERE name = ?", (row[NAME],))
     shard.add_usage(row[BUCKET], packed=-(row[7] or row[2]), stored=-row[2])
@@ -210,7 +210,7 @@ def _add_to_counters(shard: Shard, stored: StoredBlock, bucket: str) -> None:
 
 def _encode_row(stored: StoredBlock, refs: int, bucket: str, key: bytes, name: bytes | None) -> tuple[Value, ...]:
     return (
-        placement_of(stored.block),
+        get_placement_bits(stored.block),
         stored.block,
         stored.profile,
         stored.length,
@@ -284,7 +284,7 @@ def update_block(shard: Shard, command: UpdateBlock, at: At) -> Receipt:
                 encode_handoffs(new.handoffs),
                 bytes(new.missing) or None,
                 new.wanted or None,
-                placement_of(new.block),
+                get_placement_bits(new.block),
                 new.block,
             ),
         )
@@ -325,7 +325,7 @@ def advance_blocks(shard: Shard, command: AdvanceBlocks, at: At) -> Receipt:
             continue
         shard.tx.run(
             "UPDATE blocks SET layout_epoch = ? WHERE place = ? AND block = ?",
-            (command.layout_epoch, placement_of(old.block), old.block),
+            (command.layout_epoch, get_placement_bits(old.block), old.block),
         )
         shard.add_layout_refs(old.layout_epoch, -1)
         shard.add_layout_refs(command.layout_epoch, 1)

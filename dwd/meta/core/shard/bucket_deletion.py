@@ -24,7 +24,7 @@ def seal_bucket(shard: Shard, command: SealBucket, at: At) -> Receipt:
     objects, uploads = (0, 0) if row is None else row
     if bucket_configs.config_epoch_of(shard, command.bucket):
         objects = max(objects, 1)  # Paxos may have chosen a write that this region has not learned
-    shared = bool(shard.region_for(command.bucket))
+    shared = bool(shard.own_region_if_replicated(command.bucket))
     unsent = shared and feed.has_unsent_deletions(shard.tx, command.bucket)
     contested = shared and shard.tx.row("SELECT 1 FROM displaced WHERE bucket = ?", (command.bucket,)) is not None
     return Receipt(index=at.index, stamp=at.stamp, existed=contested, count=objects, size=uploads, more=unsent)

@@ -32,7 +32,7 @@ def upgrade(tx: Tx) -> None:
     tx.run("CREATE INDEX block_classes_due ON block_classes (block) WHERE due = 1")
 
 
-def add_restores(tx: Tx) -> None:
+def create_restores_table(tx: Tx) -> None:
     """Creates a shard's table of restored versions, which DEPOTS_VERSION introduces."""
     if has_table(tx, "blocks"):
         tx.run(
@@ -42,7 +42,7 @@ def add_restores(tx: Tx) -> None:
         tx.run("CREATE INDEX restores_until ON restores (until)")
 
 
-def has_remote_tiers(reader: Reader) -> bool:
+def supports_remote_tiers(reader: Reader) -> bool:
     return has_version(reader, DEPOTS_VERSION)
 
 

@@ -41,7 +41,7 @@ class DrainKind(IntEnum):
     """
 
 
-def queue(shard: Shard, kind: DrainKind, target: Value) -> None:
+def queue_cleanup(shard: Shard, kind: DrainKind, target: Value) -> None:
     shard.tx.run("INSERT INTO drains (kind, target, progress) VALUES (?, ?, 0)", (kind, target))
 
 
@@ -52,7 +52,7 @@ def release_manifest(shard: Shard, manifest: int) -> None:
         raise InvariantViolation("an object references a missing manifest", manifest=manifest)
     shard.tx.run("UPDATE manifests SET refs = refs - 1 WHERE manifest = ?", (manifest,))
     if row[0] == 1:
-        queue(shard, DrainKind.MANIFEST, manifest)
+        queue_cleanup(shard, DrainKind.MANIFEST, manifest)
 
 
 def process_cleanup_queue(shard: Shard, command: Drain, at: At) -> Receipt:
@@ -142,7 +142,7 @@ def _claim_row(shard: Shard, job: int, manifest: int, progress: int) -> tuple[in
         return 1, False
     row_extents = _read_extents(shard, list_id, position)
     for extent in row_extents:
-        references.claim(shard, extent.block)
+        references.hold_for_other_shards(shard, extent.block)
     reached = progress + len(row_extents) if row_extents else (part + 1) << 32
     shard.tx.run("UPDATE drains SET progress = ? WHERE id = ?", (reached, job))
     return len(row_extents), True
@@ -157,7 +157,7 @@ def _claim_part(shard: Shard, upload: str) -> tuple[int, bool]:
     row = shard.tx.row("SELECT list FROM parts WHERE upload = ? ORDER BY number LIMIT 1", (upload,))
     row_extents = [] if row is None else _read_extents(shard, row[0], 0)
     for extent in row_extents:
-        references.claim(shard, extent.block)
+        references.hold_for_other_shards(shard, extent.block)
     return len(row_extents), _drain_parts(shard, upload, 1, with_lists=True)[1]
 
 
@@ -181,7 +181,7 @@ def _drain_parts(shard: Shard, upload: str, budget: int, *, with_lists: bool) ->
     for number, target in rows:
         shard.tx.run("DELETE FROM parts WHERE upload = ? AND number = ?", (upload, number))
         if with_lists:
-            queue(shard, DrainKind.LIST, target)
+            queue_cleanup(shard, DrainKind.LIST, target)
     return len(rows), len(rows) == budget
 
 
@@ -193,10 +193,10 @@ def iter_parts(encoded: bytes) -> Iterator[tuple[int, int, int]]:
 def discard_list(shard: Shard, target: int) -> None:
     """Ends a staged list's lease, and queues the list for deletion."""
     shard.tx.run("UPDATE lists SET held = 1 WHERE list = ?", (target,))
-    queue(shard, DrainKind.LIST, target)
+    queue_cleanup(shard, DrainKind.LIST, target)
 
 
 def discard_upload(shard: Shard, bucket: str, key: bytes, upload: str) -> None:
     shard.tx.run("DELETE FROM uploads WHERE bucket = ? AND key = ? AND upload = ?", (bucket, key, upload))
     shard.add_usage(bucket, uploads=-1)
-    queue(shard, DrainKind.UPLOAD, upload)
+    queue_cleanup(shard, DrainKind.UPLOAD, upload)

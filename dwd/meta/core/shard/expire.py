@@ -54,7 +54,7 @@ def _expire(shard: Shard, command: ExpireVersions, candidate: Expired, at: At) -
 
 
 def _delete_unless_locked(shard: Shard, bucket: str, key: bytes, version: versions.Version, at: At) -> bool:
-    if version.lock.protects(stamp_ms(at.stamp)):
+    if version.lock.forbids_deletion(stamp_ms(at.stamp)):
         return False
     versions.delete(shard, bucket, key, version, at)
     return True

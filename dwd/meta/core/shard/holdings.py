@@ -33,7 +33,7 @@ class HoldingKey:
     lent: int
 
 
-def key_of(stored: StoredBlock, bucket: str) -> HoldingKey:
+def make_count_key(stored: StoredBlock, bucket: str) -> HoldingKey:
     return HoldingKey(bucket, stored.profile, len(stored.missing), int(bool(stored.handoffs)))
 
 

@@ -41,7 +41,7 @@ def check(shard: Shard, command: Importing, at: At) -> None:
     is_taken = null_stamp == imported.stamp or versions.find(shard.tx, bucket, key, imported.stamp) is not None
     if is_taken or (imported.is_null and null_stamp != imported.replaces):
         raise Conflict("objects.precondition_failed", "the versions of the key were changed meanwhile")
-    if imported.is_null and null is not None and null.lock.protects(stamp_ms(at.stamp)):
+    if imported.is_null and null is not None and null.lock.forbids_deletion(stamp_ms(at.stamp)):
         raise PermissionDenied("objects.locked", "the null version is locked")
 
 

@@ -52,7 +52,7 @@ def find_leased(shard: Shard, target: int, bucket: str, key: bytes) -> Staged:
     return Staged(list=target, bucket=bucket, key=key, blocks=row[3], length=row[4])
 
 
-def find_or_new(shard: Shard, target: int, bucket: str, key: bytes) -> Staged:
+def find_or_start_list(shard: Shard, target: int, bucket: str, key: bytes) -> Staged:
     """Returns the leased list, or a new empty one if the ID is unused. Raises NotFound like `find_leased`."""
     check_id(target)
     if shard.tx.row("SELECT 1 FROM lists WHERE list = ?", (target,)) is None:
@@ -112,7 +112,7 @@ def stage_blocks(shard: Shard, command: StageBlocks, at: At) -> Receipt:
     if not 0 < len(command.blocks) <= BLOCKS_PER_ROW_MAX:
         raise InvalidArgument("meta.blocks_count", f"1 to {BLOCKS_PER_ROW_MAX} blocks are staged at a time")
     if command.position == 0:
-        staged = find_or_new(shard, command.staged, command.bucket, key)
+        staged = find_or_start_list(shard, command.staged, command.bucket, key)
     else:
         staged = find_leased(shard, command.staged, command.bucket, key)
     if staged.blocks != command.position:

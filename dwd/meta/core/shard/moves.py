@@ -68,7 +68,7 @@ def _set_block_classes(shard: Shard, content: Present, storage_class: str, *, sh
     if content.manifest is not None:
         row = shard.tx.row("SELECT refs FROM manifests WHERE manifest = ?", (content.manifest,))
         if row is not None and (shared or row[0] == 1):
-            drain.queue(shard, drain.DrainKind.CLASS, f"{storage_class} {content.manifest}")
+            drain.queue_cleanup(shard, drain.DrainKind.CLASS, f"{storage_class} {content.manifest}")
     return content.manifest is None
 
 

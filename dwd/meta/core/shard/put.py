@@ -154,12 +154,12 @@ def copy_inside_shard(shard: Shard, command: CopyInsideShard, at: At) -> Receipt
     shard.admit(command.bucket, key, command.bucket_epoch)
     versions.check(shard, command.versioning, command.lock)
     if command.bucket == command.source_bucket:
-        shard.require_own(command.bucket, source_key)
+        shard.require_key_in_shard(command.bucket, source_key)
     version = versions.find(shard.tx, command.source_bucket, source_key, command.source_version)
     if version is None or version.marker:
         raise NotFound("objects.no_such_key", "the source of the copy is not there")
     source = version.content
-    changed = shard.has_remote_tiers() and command.source_seen not in {0, source.changed}
+    changed = shard.supports_remote_tiers() and command.source_seen not in {0, source.changed}
     if changed or source.etag != command.source_etag or source.sealing != command.source_sealing:
         raise Conflict("meta.source_changed", "the source of the copy changed meanwhile")
     if command.bucket != command.source_bucket:

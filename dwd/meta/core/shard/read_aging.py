@@ -12,7 +12,7 @@ from dwd.base.versions import NULL_VERSION
 from dwd.meta.core.shard import objects, versions
 from dwd.meta.core.shard.commands import NOW, AgedAnswer, AgedVersion, AgedVersions
 from dwd.meta.core.shard.queries import PAGE_BYTES_MAX
-from dwd.meta.core.shard.read_objects import page_limit
+from dwd.meta.core.shard.read_objects import cap_page_limit
 from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.tx import Reader, Row
 
@@ -53,8 +53,8 @@ def _scan_objects(reader: Reader, query: AgedVersions) -> AgedAnswer:
     It examines a range of rows at a time, and doubles the range until the page is full. The first range is small, so
     that rows are not read twice when most of them match.
     """
-    prefix, limit = query.prefix.encode(), page_limit(query.limit)
-    seek, end = bounds.scan_range(reader, query.bucket, prefix, query.after_key.encode())
+    prefix, limit = query.prefix.encode(), cap_page_limit(query.limit)
+    seek, end = bounds.read_listing_range(reader, query.bucket, prefix, query.after_key.encode())
     rows: list[Row] = []
     traces = query.traces if len(query.traces) <= TRACES_MAX else ()
     old = _OLD.format(traced=" OR ".join(f"instr(headers, ?{6 + n})" for n in range(len(traces))) or "TRUE")
@@ -112,7 +112,7 @@ class _NewerVersions:
 
 
 def _scan_versions(reader: Reader, query: AgedVersions) -> AgedAnswer:
-    limit, after = page_limit(query.limit), query.after_key.encode()
+    limit, after = cap_page_limit(query.limit), query.after_key.encode()
     newer = _NewerVersions(after)
     if query.after_stamp:
         nearest = list(reader.rows(_IN_FRONT, (query.bucket, after, query.after_stamp, FRONT_MAX)))
@@ -146,9 +146,13 @@ def _read_versions(reader: Reader, query: AgedVersions) -> list[Row]:
     """Reads the next version rows after the query's cursor, by key and then newest first."""
     after, prefix = query.after_key.encode(), query.prefix.encode()
     rest: list[Row] = []
-    if query.after_stamp and bounds.bounds_of(reader).contains(query.bucket, after):
+    if query.after_stamp and bounds.read_bounds(reader).contains(query.bucket, after):
         rest = list(reader.rows(_REST_OF_KEY, (query.bucket, after, query.after_stamp, VERSIONS_SCANNED)))
-    behind = (query.bucket, *bounds.scan_range(reader, query.bucket, prefix, after), VERSIONS_SCANNED - len(rest))
+    behind = (
+        query.bucket,
+        *bounds.read_listing_range(reader, query.bucket, prefix, after),
+        VERSIONS_SCANNED - len(rest),
+    )
     return rest + list(reader.rows(_KEYS_BEHIND, behind))
 
 

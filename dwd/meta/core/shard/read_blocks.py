@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from dwd.base.blocks import placement_of
+from dwd.base.blocks import get_placement_bits
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import BlockId, LayoutEpoch, Stamp
 from dwd.meta.core.shard import blocks, classes
@@ -25,7 +25,7 @@ from dwd.meta.core.shard.queries import (
     RepairPage,
     UsageAnswer,
 )
-from dwd.meta.core.shard.read_objects import page_limit
+from dwd.meta.core.shard.read_objects import cap_page_limit
 from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.rows import EpochUse, GcRow, OwnedBlock, ShardCounts, Usage
 from dwd.meta.core.tx import Reader, Row, Value
@@ -39,7 +39,7 @@ _IN_SAMPLE = (
 
 
 def list_garbage(reader: Reader, query: GcPage) -> GcAnswer:
-    limit = page_limit(query.limit)
+    limit = cap_page_limit(query.limit)
     rows = list(
         reader.rows(
             f"SELECT {blocks.PLACE_COLUMNS}, 0, 0, since FROM gc WHERE block > ? AND since < ? ORDER BY block LIMIT ?",
@@ -53,7 +53,7 @@ def list_garbage(reader: Reader, query: GcPage) -> GcAnswer:
 
 
 def list_blocks_to_repair(reader: Reader, query: RepairPage) -> BlockPageAnswer:
-    limit = page_limit(query.limit)
+    limit = cap_page_limit(query.limit)
     where = " WHERE (handoffs IS NOT NULL OR missing IS NOT NULL OR wanted IS NOT NULL) AND (place, block) > (?, ?)"
     rows = reader.rows(
         _OWNED
@@ -65,8 +65,8 @@ def list_blocks_to_repair(reader: Reader, query: RepairPage) -> BlockPageAnswer:
     return _build_page(reader, list(rows), limit)
 
 
-def block_page(reader: Reader, query: BlockPage) -> BlockPageAnswer:
-    limit = page_limit(query.limit)
+def list_blocks(reader: Reader, query: BlockPage) -> BlockPageAnswer:
+    limit = cap_page_limit(query.limit)
     rows = reader.rows(
         f"{_OWNED} WHERE (place, block) > (?, ?) AND place <= ? AND {bounds.own_rows_sql(reader)}"
         " ORDER BY place, block LIMIT ?",
@@ -75,8 +75,8 @@ def block_page(reader: Reader, query: BlockPage) -> BlockPageAnswer:
     return _build_page(reader, list(rows), limit)
 
 
-def bucket_blocks(reader: Reader, query: BucketBlocks) -> BucketBlocksAnswer:
-    limit = page_limit(query.scan)
+def list_bucket_blocks(reader: Reader, query: BucketBlocks) -> BucketBlocksAnswer:
+    limit = cap_page_limit(query.scan)
     rows = list(
         reader.rows(
             f"{_OWNED} WHERE (place, block) > (?, ?) AND {bounds.own_rows_sql(reader)} ORDER BY place, block LIMIT ?",
@@ -95,7 +95,7 @@ def bucket_blocks(reader: Reader, query: BucketBlocks) -> BucketBlocksAnswer:
 def list_pending_transitions(reader: Reader, query: DueBlocks) -> DueBlocksAnswer:
     if not classes.is_supported(reader) or bounds.read_trim_bounds(reader) is not None:  # they can wait for the trim
         return DueBlocksAnswer(blocks=(), more=False)
-    limit = page_limit(query.limit)
+    limit = cap_page_limit(query.limit)
     due = "SELECT block FROM block_classes INDEXED BY block_classes_due WHERE due = 1 AND block > ?"
     ids = [BlockId(row[0]) for row in reader.rows(due + " ORDER BY block LIMIT ?", (query.after, limit + 1))]
     rows = [row for block in ids[:limit] if (row := blocks.find_block(reader, block))]
@@ -112,12 +112,12 @@ def _add_classes(reader: Reader, page: list[OwnedBlock]) -> tuple[OwnedBlock, ..
 def find_blocks(reader: Reader, query: FindBlocks) -> BlockPageAnswer:
     if len(query.blocks) > QUERY_PAGE_MAX:
         raise InvalidArgument("meta.limit", f"a question names at most {QUERY_PAGE_MAX} blocks")
-    own, rows = bounds.bounds_of(reader), (blocks.find_block(reader, block) for block in query.blocks)
+    own, rows = bounds.read_bounds(reader), (blocks.find_block(reader, block) for block in query.blocks)
     own_rows = [row for row in rows if row and own.contains(row[blocks.BUCKET], row[blocks.KEY])]
     return BlockPageAnswer(blocks=_add_classes(reader, [_decode_owned(row) for row in own_rows]), more=False)
 
 
-def count_placed(reader: Reader, query: CountPlaced) -> PlacedCounts:
+def count_blocks_on_devices(reader: Reader, query: CountPlaced) -> PlacedCounts:
     """Counts the blocks that have fragments on the query's devices, grouped by profile and device position.
 
     SQLite makes one pass for each element of `query.slots`, so no rows have to leave the shard.
@@ -144,7 +144,7 @@ def _make_start_key(after: BlockId, place: int) -> tuple[Value, Value]:
 
     If `after` is empty, the page starts after all blocks with the placement bits `place`.
     """
-    return (placement_of(after), after) if after else (place, b"\xff" * 17)
+    return (get_placement_bits(after), after) if after else (place, b"\xff" * 17)
 
 
 def _build_page(reader: Reader, rows: list[Row], limit: int) -> BlockPageAnswer:
@@ -158,7 +158,7 @@ def _decode_owned(row: Row) -> OwnedBlock:
 
 
 def read_bucket_usage(reader: Reader, query: GetUsage) -> UsageAnswer:
-    limit = page_limit(query.limit)
+    limit = cap_page_limit(query.limit)
     sql = "SELECT bucket, objects, bytes, uploads, packed, stored FROM buckets WHERE "
     if query.bucket:
         rows = list(reader.rows(sql + "bucket = ?", (query.bucket,)))

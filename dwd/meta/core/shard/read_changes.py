@@ -12,7 +12,7 @@ from dwd.base.ids import LogIndex, Stamp
 from dwd.base.versions import CURRENT, NULL_VERSION
 from dwd.meta.core.shard import versions
 from dwd.meta.core.shard.queries import ChangesAnswer, ChangesPage
-from dwd.meta.core.shard.read_objects import page_limit
+from dwd.meta.core.shard.read_objects import cap_page_limit
 from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.rows import Change
 from dwd.meta.core.tx import Reader, Row
@@ -28,7 +28,7 @@ _TOMBSTONES = "SELECT changed, stamp, bucket, key, 0, '', 0, 1, 0 FROM tombstone
 
 def read_change_feed(reader: Reader, query: ChangesPage) -> ChangesAnswer:
     """Returns a page of the feed. A cursor of 0 marks a new reader, which needs no earlier deletions."""
-    limit = page_limit(query.limit)
+    limit = cap_page_limit(query.limit)
     start = reader.row("SELECT value FROM counters WHERE name = 'feed_start'")
     if start is not None and 0 < query.after < start[0] and not query.gaps:
         raise Conflict(

@@ -65,7 +65,7 @@ _OLDER = (
 )
 
 
-def head(reader: Reader, query: HeadObject) -> ObjectAnswer:
+def head_object(reader: Reader, query: HeadObject) -> ObjectAnswer:
     if query.imported_as:
         parameters = (
             query.bucket,
@@ -85,7 +85,7 @@ def _find(
 ) -> tuple[Row, ObjectRow] | None:
     """Returns the requested version both as a raw row, which starts with `objects.COLUMNS`, and in decoded form."""
     key = query.key.encode()
-    row = versions.select(reader, objects.VERSION_COLUMNS, query.bucket, key, query.version)
+    row = versions.select_version_row(reader, objects.VERSION_COLUMNS, query.bucket, key, query.version)
     if row is not None:
         return row, objects.decode_version_row(row)
     row = reader.row(_ONE, (query.bucket, key))
@@ -106,14 +106,16 @@ def get(reader: Reader, query: GetObject) -> ObjectAnswer:
             raise NotFound("meta.no_inline_data", "the object's bytes are not in this database")
         return ObjectAnswer(object=version, inline=data[0])
     offset, end = _resolve_range(version.size, query)
-    placed, more = select_range_blocks(_iter_object_blocks(reader, row, offset), offset, end, page_limit(query.limit))
+    placed, more = select_range_blocks(
+        _iter_object_blocks(reader, row, offset), offset, end, cap_page_limit(query.limit)
+    )
     return ObjectAnswer(object=version, blocks=placed, more=more)
 
 
 def get_blocks(reader: Reader, query: GetBlocks) -> BlocksAnswer:
     end = query.offset + query.length
     walk = _walk_manifest(reader, query.manifest, query.offset, even_deleted=query.even_deleted)
-    placed, more = select_range_blocks(walk, query.offset, end, page_limit(query.limit))
+    placed, more = select_range_blocks(walk, query.offset, end, cap_page_limit(query.limit))
     return BlocksAnswer(blocks=placed, more=more)
 
 
@@ -143,7 +145,7 @@ def object_parts(reader: Reader, query: GetObjectParts) -> ObjectPartsAnswer:
     if not version.part_count:
         return ObjectPartsAnswer(object=version, parts=())
     after = max(query.after, 0)
-    end = after + page_limit(query.limit)
+    end = after + cap_page_limit(query.limit)
     parts = read_part_details(reader, row[_MANIFEST])[after:end]
     return ObjectPartsAnswer(
         object=version, parts=tuple(ObjectPart(size=size, checksum=checksum) for size, checksum in parts)
@@ -158,8 +160,8 @@ def read_part_details(reader: Reader, manifest: int) -> list[tuple[int, str]]:
 
 def list_objects(reader: Reader, query: ListObjects) -> ListAnswer:
     prefix, delimiter = query.prefix.encode(), query.delimiter.encode()
-    limit = page_limit(query.limit)
-    seek, end = bounds.scan_range(reader, query.bucket, prefix, query.after.encode(), delimiter)
+    limit = cap_page_limit(query.limit)
+    seek, end = bounds.read_listing_range(reader, query.bucket, prefix, query.after.encode(), delimiter)
     rows: list[Row] = []
     prefixes: list[bytes] = []
     last, size = b"", 0
@@ -190,7 +192,7 @@ def _build_listing(rows: list[Row], prefixes: list[bytes], cut_after: bytes | No
     )
 
 
-def page_limit(limit: int) -> int:
+def cap_page_limit(limit: int) -> int:
     """Caps a page size at QUERY_PAGE_MAX. Raises InvalidArgument if it is below 1."""
     if limit < 1:
         raise InvalidArgument("meta.limit", "a page holds at least one item")
@@ -301,13 +303,13 @@ def _read_parts(reader: Reader, manifest: int, *, even_deleted: bool = False) ->
 def list_versions(reader: Reader, query: ListVersions) -> VersionsAnswer:
     """Lists versions by key, newest first. It costs O(page), like a listing of objects."""
     prefix, delimiter = query.prefix.encode(), query.delimiter.encode()
-    page = _Page(page_limit(query.limit))
+    page = _Page(cap_page_limit(query.limit))
     after = query.after_key.encode()
     if query.after_version and after.startswith(prefix) and common_prefix(after, prefix, delimiter) is None:
         for row in _read_older_versions(reader, query.bucket, after, query.after_version):
             if not page.add(row, latest=False):
                 return page.answer(truncated=True)
-    seek, end = bounds.scan_range(reader, query.bucket, prefix, after, delimiter)
+    seek, end = bounds.read_listing_range(reader, query.bucket, prefix, after, delimiter)
     statement = _VERSIONS_PAGE if versions.supports_versioning(reader) else _PAGE_WITHOUT
     while True:
         rolled: bytes | None = None
@@ -330,7 +332,7 @@ def list_versions(reader: Reader, query: ListVersions) -> VersionsAnswer:
 
 def _read_older_versions(reader: Reader, bucket: str, key: bytes, version: int) -> Iterator[Row]:
     """Returns the key's versions that are older than `version`."""
-    if not versions.supports_versioning(reader) or not bounds.bounds_of(reader).contains(bucket, key):
+    if not versions.supports_versioning(reader) or not bounds.read_bounds(reader).contains(bucket, key):
         return iter(())
     start = versions.find(reader, bucket, key, version)
     return reader.rows(_OLDER, (bucket, key, version if start is None else start.stamp))

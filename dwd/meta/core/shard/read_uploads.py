@@ -16,7 +16,7 @@ from dwd.meta.core.shard.queries import (
     UploadsAnswer,
 )
 from dwd.meta.core.shard.ranges import common_prefix, prefix_end
-from dwd.meta.core.shard.read_objects import page_limit, select_range_blocks, walk_list
+from dwd.meta.core.shard.read_objects import cap_page_limit, select_range_blocks, walk_list
 from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.rows import ObjectRow, PartRow, UploadRow
 from dwd.meta.core.tx import Reader, Row
@@ -36,7 +36,7 @@ def list_parts(reader: Reader, query: ListParts) -> PartsAnswer:
     upload = get_upload(reader, GetUpload(bucket=query.bucket, key=query.key, upload=query.upload)).upload
     if upload is None:
         return PartsAnswer(upload=None, parts=(), truncated=False)
-    limit = page_limit(query.limit)
+    limit = cap_page_limit(query.limit)
     rows = list(
         reader.rows(
             "SELECT number, size, etag, checksum, modified FROM parts WHERE upload = ? AND number > ?"
@@ -81,9 +81,9 @@ def get_part(reader: Reader, query: GetPart) -> ObjectAnswer:
 
 def list_uploads(reader: Reader, query: ListUploads) -> UploadsAnswer:
     prefix, delimiter = query.prefix.encode(), query.delimiter.encode()
-    limit = page_limit(query.limit)
+    limit = cap_page_limit(query.limit)
     after = query.after_key.encode()
-    first, end = bounds.scan_range(reader, query.bucket, prefix, after, delimiter)
+    first, end = bounds.read_listing_range(reader, query.bucket, prefix, after, delimiter)
     seek = (first, "")
     listed = after >= max(prefix, bounds.read_own_key_range(reader, query.bucket)[0])
     if query.after_upload and listed and common_prefix(after, prefix, delimiter) is None:

@@ -65,15 +65,15 @@ def set_storage_class(shard: Shard, names: Iterable[BlockId], storage_class: str
     return all_changed
 
 
-def claim(shard: Shard, name: BlockId) -> None:
+def hold_for_other_shards(shard: Shard, name: BlockId) -> None:
     """Holds a reference to a local block on behalf of other shards. It does nothing for another shard's block."""
     convert_to_foreign(shard, name)
-    if is_own(shard, name) and not foreign.is_claimed(shard.tx, name):
+    if is_own(shard, name) and not foreign.is_held_for_other_shards(shard.tx, name):
         shard.tx.run("INSERT INTO claims VALUES (?)", (name,))
         add_reference(shard, name)
 
 
-def end_claim(shard: Shard, name: BlockId, at: At) -> bool:
+def release_for_other_shards(shard: Shard, name: BlockId, at: At) -> bool:
     """Drops the reference held for other shards, and returns whether there was one."""
     shard.tx.run("DELETE FROM claims WHERE name = ?", (name,))
     if ended := bool(shard.tx.changed()):

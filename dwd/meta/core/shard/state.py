@@ -91,7 +91,7 @@ class Shard:
 
     def hold(self, stored: StoredBlock, bucket: str, blocks: int) -> None:
         """Adjusts the bucket's count of blocks with the same profile and health as `stored`."""
-        key = holdings.key_of(stored, bucket)
+        key = holdings.make_count_key(stored, bucket)
         self._holdings[key] = self._holdings.get(key, 0) + blocks
 
     def add_to_counter(self, counter: str, change: int) -> None:
@@ -141,10 +141,10 @@ class Shard:
             self._classes_kept = classes.is_supported(self.tx)
         return self._classes_kept
 
-    def has_remote_tiers(self) -> bool:
+    def supports_remote_tiers(self) -> bool:
         """Returns whether the active version supports remote tiers."""
         if self._has_remote_tiers is None:
-            self._has_remote_tiers = classes.has_remote_tiers(self.tx)
+            self._has_remote_tiers = classes.supports_remote_tiers(self.tx)
         return self._has_remote_tiers
 
     def keeps_bundles(self) -> bool:
@@ -155,7 +155,7 @@ class Shard:
 
     def bounds(self) -> Bounds:
         if self._bounds is None:
-            self._bounds = bounds.bounds_of(self.tx)
+            self._bounds = bounds.read_bounds(self.tx)
         return self._bounds
 
     def is_trimming(self) -> bool:
@@ -178,12 +178,12 @@ class Shard:
         self.tx.run("INSERT INTO closing VALUES (1, ?, ?, ?, ?)", (resharding_id, at.index, at.stamp, voters))
         self._closed = True
 
-    def require_own(self, bucket: str, key: bytes) -> None:
+    def require_key_in_shard(self, bucket: str, key: bytes) -> None:
         """Raises Conflict KEY_ELSEWHERE if the key belongs to another shard."""
         if not self.bounds().contains(bucket, key):
             raise Conflict(KEY_ELSEWHERE, "the shard was split between the keys of the request", hint="try again")
 
-    def region_for(self, bucket: str) -> RegionId:
+    def own_region_if_replicated(self, bucket: str) -> RegionId:
         """Returns this region's ID if the bucket is replicated to other regions, or else 0."""
         known = self._regions.get(bucket)
         if known is None:
@@ -198,10 +198,10 @@ class Shard:
         return known
 
     def invalidate_region(self, bucket: str) -> None:
-        """Invalidates the cached result of `region_for`."""
+        """Invalidates the cached result of `own_region_if_replicated`."""
         self._regions.pop(bucket, None)
 
-    def layout_fence(self) -> int:
+    def oldest_allowed_layout(self) -> int:
         """Returns the oldest layout epoch that new blocks may use."""
         if self._layout_fence is None:
             row = self.tx.row("SELECT value FROM counters WHERE name = 'layout_fence'")
@@ -276,7 +276,7 @@ class Shard:
             raise InvalidArgument("meta.key_length", f"a key has 1 to {KEY_BYTES_MAX} bytes of UTF-8")
         if not bucket or len(bucket) > BUCKET_NAME_BYTES_MAX or "\0" in bucket:
             raise InvalidArgument("meta.bucket_name", "not a bucket name")
-        self.require_own(bucket, key)
+        self.require_key_in_shard(bucket, key)
         newest, sealed = self.read_bucket_state(bucket)
         if epoch < newest:
             raise Conflict("meta.bucket_stale", f"bucket {bucket} changed meanwhile", epoch=newest)
@@ -306,7 +306,7 @@ def check_key_envelope(sealing: bytes, salt: bytes = b"") -> None:
         raise InvalidArgument("meta.sealing_length", "what says how bytes are sealed is too long")
 
 
-def require_one(changed: int, what: str) -> None:
+def require_one_row_changed(changed: int, what: str) -> None:
     """Raises InvariantViolation unless a statement changed exactly one row."""
     if changed != 1:
         raise InvariantViolation(f"{what}: {changed} rows changed instead of one")

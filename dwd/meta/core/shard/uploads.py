@@ -95,7 +95,7 @@ def put_part(shard: Shard, command: PutPart, at: At) -> Receipt:
     if len(command.blocks) > INLINE_BLOCKS_MAX:
         raise InvalidArgument("meta.object_too_large", f"more than {INLINE_BLOCKS_MAX} blocks must be staged")
     _require_upload(shard, command.bucket, key, command.upload)
-    staged = lists.find_or_new(shard, command.staged, command.bucket, key)
+    staged = lists.find_or_start_list(shard, command.staged, command.bucket, key)
     blocks.check_new(shard, command.blocks, at)
     classes.check(shard.tx, command.storage_class)
     length = staged.length + sum(b.plain_length for b in command.blocks)
@@ -106,14 +106,14 @@ def put_part(shard: Shard, command: PutPart, at: At) -> Receipt:
     return _replace_part(shard, command, command.checksum, at)
 
 
-def share_part(shard: Shard, command: SharePart, at: At) -> Receipt:
+def copy_part_by_reference(shard: Shard, command: SharePart, at: At) -> Receipt:
     """Creates an upload's part from a range of an existing object, by sharing its blocks."""
     key = command.key.encode()
     shard.admit(command.bucket, key, command.bucket_epoch)
     check_metadata(size=command.size, etag=command.etag, headers=b"", checksum="")
     _check_part_number(command.number)
     upload = _require_upload(shard, command.bucket, key, command.upload)
-    staged = lists.find_or_new(shard, command.staged, command.bucket, key)
+    staged = lists.find_or_start_list(shard, command.staged, command.bucket, key)
     if upload.sealing or not staged.new:
         raise InvalidArgument("meta.not_shareable", "extents are shared into a new list of an upload without a seal")
     shared = _read_source_extents(shard, command)
@@ -124,7 +124,7 @@ def share_part(shard: Shard, command: SharePart, at: At) -> Receipt:
 
 def _read_source_extents(shard: Shard, command: SharePart) -> list[extents.Extent]:
     """Returns the extents that cover the copied range of the source object. Raises Conflict or InvalidArgument."""
-    shard.require_own(command.bucket, command.source_key.encode())
+    shard.require_key_in_shard(command.bucket, command.source_key.encode())
     first, end = command.offset, command.offset + command.size
     query = GetObject(
         bucket=command.bucket,
@@ -160,7 +160,7 @@ def _replace_part(shard: Shard, command: PutPart | SharePart, checksum: str, at:
     """Stores the command's block list as the part, and queues any previous list for deletion."""
     old = shard.tx.row("SELECT list FROM parts WHERE upload = ? AND number = ?", (command.upload, command.number))
     if old is not None:
-        drain.queue(shard, drain.DrainKind.LIST, old[0])
+        drain.queue_cleanup(shard, drain.DrainKind.LIST, old[0])
     shard.tx.run(
         "INSERT OR REPLACE INTO parts VALUES (?, ?, ?, ?, ?, ?, ?)",
         (command.upload, command.number, command.size, command.etag, checksum, at.stamp, command.staged),
@@ -197,8 +197,8 @@ def complete_upload(shard: Shard, command: CompleteUpload, at: At) -> Receipt:
     )
     shard.add_usage(command.bucket, uploads=-1)
     for unused_list in others:
-        drain.queue(shard, drain.DrainKind.LIST, unused_list)
-    drain.queue(shard, drain.DrainKind.PARTS, command.upload)
+        drain.queue_cleanup(shard, drain.DrainKind.LIST, unused_list)
+    drain.queue_cleanup(shard, drain.DrainKind.PARTS, command.upload)
     new = objects.NewObject(
         size=size,
         etag=command.etag,

@@ -127,7 +127,7 @@ def _replace_headers(shard: Shard, command: DescribeObject, at: At) -> Receipt:
 
 
 def _require_unlocked(shard: Shard, bucket: str, key: str, version: versions.Version, at: At, *, bypass: bool) -> None:
-    if version.lock.protects(stamp_ms(at.stamp), bypass=bypass):
+    if version.lock.forbids_deletion(stamp_ms(at.stamp), bypass=bypass):
         raise PermissionDenied(
             "objects.locked",
             "the version is locked",

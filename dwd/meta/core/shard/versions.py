@@ -189,13 +189,13 @@ def write_marker(
 
 def find(reader: Reader, bucket: str, key: bytes, version: int) -> Version | None:
     """Looks up a version by its timestamp, or by NULL_VERSION, LATEST or CURRENT."""
-    row = select(reader, _VERSION_COLUMNS, bucket, key, version)
+    row = select_version_row(reader, _VERSION_COLUMNS, bucket, key, version)
     if row is not None:
         return _parse_version(row)
     return _find_current(reader, bucket, key) if is_current(reader, bucket, key, version) else None
 
 
-def select(reader: Reader, columns: LiteralString, bucket: str, key: bytes, version: int) -> Row | None:
+def select_version_row(reader: Reader, columns: LiteralString, bucket: str, key: bytes, version: int) -> Row | None:
     """Returns the given columns of a version's row in `versions`, `displaced` or `drafts`."""
     if version == CURRENT or not supports_versioning(reader):
         return None
@@ -210,7 +210,7 @@ def select(reader: Reader, columns: LiteralString, bucket: str, key: bytes, vers
 def is_current(reader: Reader, bucket: str, key: bytes, version: int) -> bool:
     """Returns whether the version ID refers to the key's current object, which is its row in `objects`.
 
-    Call this only after `select` has found no row for the ID.
+    Call this only after `select_version_row` has found no row for the ID.
     """
     if version == CURRENT:
         return True
@@ -317,7 +317,7 @@ def _prepare_for_new_version(
     if old is not None:
         preserve_null_version(shard, bucket, key)
     if versioning is Versioning.SUSPENDED:
-        replaced = select(shard.tx, _VERSION_COLUMNS, bucket, key, NULL_VERSION)
+        replaced = select_version_row(shard.tx, _VERSION_COLUMNS, bucket, key, NULL_VERSION)
         if replaced is not None:
             _delete_row(shard, bucket, key, _parse_version(replaced), at)
 

@@ -48,7 +48,7 @@ def is_outage(error: DwError) -> bool:
     return error.retryable and (isinstance(error, NoSpace) or error.code.startswith(_OUTAGE_CODES))
 
 
-def is_transition(kind: str) -> bool:
+def is_cluster_transition(kind: str) -> bool:
     """Returns whether jobs of this kind move the cluster from one state to another, as an upgrade does.
 
     For such jobs, giving up halfway is worse than retrying indefinitely.

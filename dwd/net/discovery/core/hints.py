@@ -39,7 +39,7 @@ class Hint:
     incarnation: int
 
     @property
-    def order(self) -> tuple[int, str]:
+    def sort_key(self) -> tuple[int, str]:
         """The sort key. The address breaks ties, so that all nodes choose the same hint."""
         return self.incarnation, self.address
 
@@ -85,7 +85,7 @@ class Hints:
         if node == self._own or node not in self._committed:
             return False
         known = self._hints.get(node)
-        if known is not None and known.order >= hint.order:
+        if known is not None and known.sort_key >= hint.sort_key:
             return False
         before = self.address(node)
         self._hints[node] = hint
@@ -105,7 +105,7 @@ class Hints:
         """Forgets the addresses reported by third parties, after they were tried. Correct ones are reported again."""
         self._leads.clear()
 
-    def nodes(self) -> tuple[NodeId, ...]:
+    def list_other_nodes(self) -> tuple[NodeId, ...]:
         """The other nodes, in order."""
         return tuple(sorted(self._committed.keys() - {self._own}))
 
@@ -121,7 +121,7 @@ class Hints:
 
     def list_ambiguous_nodes(self) -> tuple[NodeId, ...]:
         """Returns the nodes that have more than one possible address."""
-        return tuple(node for node in self.nodes() if len(self.list_addresses(node)) > 1)
+        return tuple(node for node in self.list_other_nodes() if len(self.list_addresses(node)) > 1)
 
     def get_committed_address(self, node: NodeId) -> str | None:
         return self._committed.get(node)

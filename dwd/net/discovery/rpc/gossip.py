@@ -99,7 +99,7 @@ class _Servicer(wire.AddressesServicer):
                 "addresses were announced to this node too recently",
                 hint="retry in a few seconds",
             )
-        if caller not in self._last and len(self._last) > len(self._table.hints.nodes()):
+        if caller not in self._last and len(self._last) > len(self._table.hints.list_other_nodes()):
             self._last.clear()
         self._last[caller] = now
 

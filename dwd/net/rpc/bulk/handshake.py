@@ -101,12 +101,12 @@ def _server_context(credential: Credential) -> ssl.SSLContext:
     context = tls.new_server_context()
     context.load_verify_locations(cadata=credential.authority.decode())
     context.verify_mode, context.num_tickets = ssl.CERT_REQUIRED, 0
-    tls.load_pair(context, credential.certificate, credential.key)
+    tls.load_chain_and_key(context, credential.certificate, credential.key)
     return context
 
 
 @lru_cache(maxsize=1)
 def _client_context(credential: Credential) -> ssl.SSLContext:
     context = tls.new_client_context(credential.authority)
-    tls.load_pair(context, credential.certificate, credential.key)
+    tls.load_chain_and_key(context, credential.certificate, credential.key)
     return context

@@ -60,7 +60,7 @@ class BulkListener:
         self, context: Context, serve: Callable[[Carrier[Buffer]], Awaitable[None]], *, has_parts: bool = False
     ) -> None:
         """Offer the caller a bulk socket and `serve` it. Raises Busy, Unavailable, and whatever `serve` raises."""
-        async with self.admit(context) as connection:
+        async with self.accept_with_ticket(context) as connection:
             try:
                 carrier = await handshake.accept(
                     connection, self.credential, certificate_of(context), has_parts=has_parts
@@ -75,7 +75,7 @@ class BulkListener:
                 carrier.cut()
 
     @asynccontextmanager
-    async def admit(self, context: Context) -> AsyncIterator[socket.socket]:
+    async def accept_with_ticket(self, context: Context) -> AsyncIterator[socket.socket]:
         """Offers the caller a ticket, and yields the connection that presents it. Raises Busy, Unavailable."""
         with self._tickets.issue(_get_peer_host(context)) as (ticket, redeemed):
             try:
@@ -103,7 +103,7 @@ class BulkListener:
             except OSError:
                 await asyncio.sleep(PAUSE_SECONDS)
                 continue
-            if self._tickets.outstanding and len(self._tasks) <= HANDSHAKES_MAX:
+            if self._tickets.has_unredeemed and len(self._tasks) <= HANDSHAKES_MAX:
                 _ = self._tasks.spawn(self._redeem_ticket(connection, address[0]), name="admit")
             else:
                 handshake.REFUSED.add(1)

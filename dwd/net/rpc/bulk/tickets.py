@@ -57,7 +57,7 @@ class Tickets:
         self._issued: dict[bytes, tuple[str, asyncio.Future[socket.socket]]] = {}
 
     @property
-    def outstanding(self) -> bool:
+    def has_unredeemed(self) -> bool:
         """Whether any issued ticket has not yet been used to open a connection."""
         return any(not redeemed.done() for _, redeemed in self._issued.values())
 

@@ -14,7 +14,7 @@ from dwd.node.gateway_workers.daemon.read_rounds import RoundServer
 from dwd.node.gateway_workers.daemon.rpc_handler import WorkerRpcHandler
 from dwd.node.gateway_workers.local_socket import open_local_socket
 from dwd.node.gateway_workers.messages import DaemonState, WorkerConfig, WorkerReport
-from dwd.node.processes.calls import STALL_SECONDS, IpcCall, IpcClient, Verb, answer_calls, log_defect
+from dwd.node.processes.calls import STALL_SECONDS, IpcCall, IpcClient, Verb, log_if_bug, serve_ipc_calls
 from dwd.node.processes.child import ChildProcess, open_socket_pair, spawn
 from dwd.runtime.observability import recent_lines
 from dwd.runtime.observability.busiest import BUCKETS
@@ -94,7 +94,7 @@ async def start_child(
 ) -> AsyncIterator[Child]:
     """Starts a worker, and kills it on exit. `config_for` receives its call socket and local socket. Raises OSError."""
     async with AsyncExitStack() as stack:
-        tasks = await stack.enter_async_context(Tasks("gateway worker", log_defect))
+        tasks = await stack.enter_async_context(Tasks("gateway worker", log_if_bug))
         (heartbeats, its_heartbeats), (calls, its_calls) = await open_socket_pair(stack), await open_socket_pair(stack)
         hatch = stack.enter_context(open_local_socket(handler.fragments, tasks, handler.pass_local))
         reads, its_reads = await open_socket_pair(stack)
@@ -116,7 +116,7 @@ async def start_child(
             sockets=config.sockets,
         )
         handlers = {**handler.handlers(tasks), Verb.WAKE: child.wake}
-        _ = tasks.spawn(answer_calls(calls, handlers, clock, tasks), name="calls")
+        _ = tasks.spawn(serve_ipc_calls(calls, handlers, clock, tasks), name="calls")
         handler.pins.workers.add(child.ask_pins)
         stack.callback(handler.pins.workers.discard, child.ask_pins)
         yield child

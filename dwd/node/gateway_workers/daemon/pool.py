@@ -26,7 +26,7 @@ from dwd.node.gateway_workers.daemon.rpc_handler import WorkerRpcHandler
 from dwd.node.gateway_workers.messages import WorkerConfig
 from dwd.node.metadata import Metadata
 from dwd.node.processes.build import compute_build_id
-from dwd.node.processes.calls import log_defect
+from dwd.node.processes.calls import log_if_bug
 from dwd.node.processes.supervisor import WorkerProcess
 from dwd.runtime.observability import increments
 from dwd.runtime.tasks import Tasks
@@ -65,7 +65,7 @@ class WorkerPool:
 
         async with AsyncExitStack() as stack:
             counters, build = self._open_counters(stack), await asyncio.to_thread(compute_build_id)
-            heartbeats = await stack.enter_async_context(Tasks("pulses", log_defect))
+            heartbeats = await stack.enter_async_context(Tasks("pulses", log_if_bug))
             tasks = await stack.enter_async_context(Tasks("seats", lambda _name, error: node_context.on_fatal(error)))
             rounds = RoundServer(handler.read_round, node_context.clock, heartbeats)
             for number in range(1, limits.workers + 1):

@@ -18,7 +18,7 @@ from dwd.base.ids import GroupId
 from dwd.meta.router import LOCAL_SECONDS
 from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
 from dwd.node.gateway_workers.messages import ROUND_HEAD, ROUND_REQUEST
-from dwd.node.processes.calls import IpcCall, log_defect
+from dwd.node.processes.calls import IpcCall, log_if_bug
 from dwd.runtime.tasks import Tasks
 
 
@@ -47,7 +47,7 @@ class RoundServer:
                 result = await self._run_round(IpcCall(group, b"", self._clock.monotonic() + LOCAL_SECONDS))
                 answer = ROUND_HEAD.pack(group, False) + result
             except Exception as error:  # noqa: BLE001 - without an answer, the workers would never ask again
-                log_defect("read round", error)
+                log_if_bug("read round", error)
                 refusal = error if isinstance(error, DwError) else DwError("gateway.failed", "internal error")
                 answer = ROUND_HEAD.pack(group, True) + wire.encode(refusal)
                 workers += self._pop_waiting(group)  # they try another replica now, not after a second timeout

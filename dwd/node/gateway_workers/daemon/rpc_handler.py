@@ -106,7 +106,7 @@ class WorkerRpcHandler:
         return ROUND.pack(index, self._databases.generation_number(group))
 
     async def _propose(self, call: IpcCall) -> bytes:
-        outcome, ambiguous = await self._meta.route(self._group(call), call.payload, deadline=call.deadline)
+        outcome, ambiguous = await self._meta.propose_encoded(self._group(call), call.payload, deadline=call.deadline)
         return bytes([ambiguous]) + encode_outcome(outcome)
 
     async def _run_query(self, call: IpcCall) -> bytes:

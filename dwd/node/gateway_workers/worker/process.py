@@ -22,8 +22,8 @@ from dwd.node.context import ProcessContext
 from dwd.node.data_dir.paths import paths_of
 from dwd.node.gateway_workers.messages import WorkerConfig
 from dwd.node.gateway_workers.worker.gateway import Gateway
-from dwd.node.interpreter import GC_THRESHOLDS, options_of, prepare_process
-from dwd.node.processes.calls import IpcClient, answer_calls, log_defect
+from dwd.node.interpreter import GC_THRESHOLDS, build_process_options, prepare_process
+from dwd.node.processes.calls import IpcClient, log_if_bug, serve_ipc_calls
 from dwd.runtime.clock import SystemClock, SystemRng
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.tasks import Tasks
@@ -45,11 +45,11 @@ async def _serve(descriptor: int) -> None:
     heartbeats = await SocketCarrier.from_socket(socket.socket(fileno=descriptor))
     config = WorkerConfig.model_validate_json(bytes(await heartbeats.read() or b""))
     settings = config.settings
-    prepare_process(options_of(settings))
+    prepare_process(build_process_options(settings))
     _ = structlog.contextvars.bind_contextvars(gateway_worker=config.number)
     process = _load_context(settings)
     async with AsyncExitStack() as stack:
-        tasks = await stack.enter_async_context(Tasks("gateway worker", log_defect))
+        tasks = await stack.enter_async_context(Tasks("gateway worker", log_if_bug))
         line = IpcClient(await SocketCarrier.from_socket(socket.socket(fileno=config.line)), process.clock, tasks)
         line.over.add_done_callback(lambda _: heartbeats.cut())
         gateway = Gateway(process, config, line, tasks)
@@ -57,7 +57,7 @@ async def _serve(descriptor: int) -> None:
         asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, gateway.request_replacement)
         gc.freeze()
         gc.set_threshold(*GC_THRESHOLDS)
-        await answer_calls(heartbeats, handlers, process.clock, tasks)
+        await serve_ipc_calls(heartbeats, handlers, process.clock, tasks)
 
 
 def _load_context(settings: Settings) -> ProcessContext:

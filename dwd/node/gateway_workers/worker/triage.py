@@ -79,7 +79,7 @@ class Triage:
 
     def is_checked(self, bucket: str, effect: Effect) -> bool:
         """Returns whether the daemon has to check or record the access."""
-        level = self._levels.of(self._view.topology(), bucket)
+        level = self._levels.get_level(self._view.topology(), bucket)
         return level > (Audit.WRITES if effect in _READ_EFFECTS else Audit.OFF) or is_guarded(self._view, bucket)
 
     def are_running(self) -> bool:

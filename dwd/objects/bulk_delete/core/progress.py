@@ -45,11 +45,11 @@ class Progress:
     locks: tuple[str, ...] = ()
     """Descriptions of the first few locked versions."""
 
-    def begin(self, phase: Phase) -> Progress:
+    def start_phase(self, phase: Phase) -> Progress:
         return replace(self, phase=phase, key="", version=0, upload="")
 
     def next_pass(self) -> Progress:
-        return replace(self.begin(Phase.VERSIONS), passes=self.passes + 1, again=False, refused=0, locks=())
+        return replace(self.start_phase(Phase.VERSIONS), passes=self.passes + 1, again=False, refused=0, locks=())
 
     def with_locks(self, rows: Sequence[ObjectRow]) -> Progress:
         return replace(self, locks=(*self.locks, *map(_describe_lock, rows[:NAMED_MAX]))[:NAMED_MAX])

@@ -28,5 +28,5 @@ DAY: Setting[int | None] = Setting(
 
 def calendar_of(stored: Stored) -> Calendar:
     """Returns the calendar that lifecycle rules use."""
-    seconds = DAY.of(stored)
+    seconds = DAY.effective_value(stored)
     return REAL_DAYS if seconds is None else Calendar(day_ms=seconds * 1_000)

@@ -38,7 +38,7 @@ class ServerAddress:
         """Returns the address of the same server for another region."""
         return replace(self, region=region)
 
-    def url_parts(self, bucket: str) -> tuple[str, str]:
+    def origin_and_path(self, bucket: str) -> tuple[str, str]:
         """Returns the bucket's origin (scheme and host) and the path that precedes object keys.
 
         An empty `bucket` addresses the server itself.
@@ -58,7 +58,7 @@ class ServerAddress:
         return parts.scheme, parts.netloc
 
 
-def check_endpoint(url: str) -> str:
+def normalize_endpoint(url: str) -> str:
     """Returns the endpoint normalized for `ServerAddress`. Raises InvalidArgument remote.endpoint."""
     try:
         parts = urlsplit(url if "://" in url else f"https://{url}")

@@ -19,7 +19,7 @@ from dwd.base.numbers import parse_number
 from dwd.base.work import Work, collect
 from dwd.objects.s3client.ports import RemoteObject, Undeleted
 from dwd.objects.s3protocol.dates import iso_date, parse_iso_date
-from dwd.objects.s3protocol.xml_read import Element, children, parse_document, text_of, texts_of
+from dwd.objects.s3protocol.xml_read import Element, child_texts_by_name, children, find_child_text, parse_document
 from dwd.objects.s3protocol.xml_write import document, element
 from dwd.objects.values import CompletedPart
 
@@ -49,15 +49,17 @@ def read(data: bytes, root: str) -> Work[Element]:
 def read_listing(data: bytes) -> Work[Listing]:
     """Parses a ListObjectsV2 response."""
     tree = yield from read(data, "ListBucketResult")
-    decode: Callable[[str], str] = unquote_plus if text_of(tree, "EncodingType") == "url" else str
+    decode: Callable[[str], str] = unquote_plus if find_child_text(tree, "EncodingType") == "url" else str
     objects: list[RemoteObject] = []
     for number, entry in enumerate(children(tree, "Contents")):
         if number % ROWS_A_PIECE == ROWS_A_PIECE - 1:
             yield
-        objects.append(_parse_object(texts_of(entry), decode))
-    if (parse_number(text_of(tree, "KeyCount") or "") or 0) > len(objects) or list(children(tree, "CommonPrefixes")):
+        objects.append(_parse_object(child_texts_by_name(entry), decode))
+    if (parse_number(find_child_text(tree, "KeyCount") or "") or 0) > len(objects) or list(
+        children(tree, "CommonPrefixes")
+    ):
         raise malformed_response_error("a listing omits some of its keys")
-    token = text_of(tree, "NextContinuationToken") or ""
+    token = find_child_text(tree, "NextContinuationToken") or ""
     return Listing(
         objects=tuple(objects),
         truncated=_is_truncated(tree, unsaid=bool(objects or token)),
@@ -85,7 +87,9 @@ def read_versions(data: bytes) -> Work[tuple[list[ListedVersion], tuple[tuple[st
 def read_bucket_names(data: bytes) -> Work[list[str]]:
     tree = yield from read(data, "ListAllMyBucketsResult")
     return [
-        text_of(bucket, "Name") or "" for group in children(tree, "Buckets") for bucket in children(group, "Bucket")
+        find_child_text(bucket, "Name") or ""
+        for group in children(tree, "Buckets")
+        for bucket in children(group, "Bucket")
     ]
 
 
@@ -109,24 +113,24 @@ def _parse_versions(
     data: bytes, kinds: tuple[str, ...]
 ) -> Work[tuple[list[ListedVersion], tuple[tuple[str, str], ...]]]:
     tree = yield from read(data, "ListVersionsResult")
-    decode: Callable[[str], str] = unquote_plus if text_of(tree, "EncodingType") == "url" else str
+    decode: Callable[[str], str] = unquote_plus if find_child_text(tree, "EncodingType") == "url" else str
     listed = (
         ListedVersion(
-            key=decode(text_of(entry, "Key") or ""),
-            version=text_of(entry, "VersionId") or "",
-            modified_unix_ms=parse_iso_date(text_of(entry, "LastModified") or ""),
+            key=decode(find_child_text(entry, "Key") or ""),
+            version=find_child_text(entry, "VersionId") or "",
+            modified_unix_ms=parse_iso_date(find_child_text(entry, "LastModified") or ""),
             size=0 if entry.name == "DeleteMarker" else _parse_size(entry),
-            etag=unquote_etag(text_of(entry, "ETag") or ""),
+            etag=unquote_etag(find_child_text(entry, "ETag") or ""),
             marker=entry.name == "DeleteMarker",
-            latest=(text_of(entry, "IsLatest") or "").strip().lower() == "true",
+            latest=(find_child_text(entry, "IsLatest") or "").strip().lower() == "true",
         )
         for entry in tree.children
         if entry.name in kinds
     )
     versions = yield from collect(listed, ROWS_A_PIECE)
     next_query = (
-        ("key-marker", decode(text_of(tree, "NextKeyMarker") or "")),
-        ("version-id-marker", text_of(tree, "NextVersionIdMarker") or ""),
+        ("key-marker", decode(find_child_text(tree, "NextKeyMarker") or "")),
+        ("version-id-marker", find_child_text(tree, "NextVersionIdMarker") or ""),
     )
     truncated = _is_truncated(tree, unsaid=bool(next_query[0][1]))
     if not all(entry.key for entry in versions) or (truncated and not next_query[0][1]):
@@ -136,13 +140,13 @@ def _parse_versions(
 
 def _parse_size(version: Element) -> int:
     """Returns a listed version's size, or -1 if it is missing."""
-    size = parse_number(text_of(version, "Size") or "")
+    size = parse_number(find_child_text(version, "Size") or "")
     return -1 if size is None else size
 
 
 def _is_truncated(tree: Element, *, unsaid: bool) -> bool:
     """Returns whether another page follows. `unsaid` is the default if the server omits IsTruncated."""
-    text = text_of(tree, "IsTruncated")
+    text = find_child_text(tree, "IsTruncated")
     if text is None and tree.children:
         return unsaid
     word = (text or "").strip().lower()
@@ -168,7 +172,7 @@ def read_parts(data: bytes) -> Work[tuple[tuple[CompletedPart, ...], int]]:
     tree = yield from read(data, "ListPartsResult")
     parts: list[CompletedPart] = []
     for entry in children(tree, "Part"):
-        fields = texts_of(entry)
+        fields = child_texts_by_name(entry)
         number = parse_number(fields.get("PartNumber", ""))
         if not number or "ETag" not in fields:
             raise malformed_response_error("a part has no number or ETag")
@@ -182,24 +186,24 @@ def read_parts(data: bytes) -> Work[tuple[tuple[CompletedPart, ...], int]]:
 def read_tags(data: bytes) -> Work[dict[str, str]]:
     """Parses a GetObjectTagging response."""
     tree = yield from read(data, "Tagging")
-    entries = [texts_of(tag) for tags in children(tree, "TagSet") for tag in children(tags, "Tag")]
+    entries = [child_texts_by_name(tag) for tags in children(tree, "TagSet") for tag in children(tags, "Tag")]
     return {entry.get("Key", ""): entry.get("Value", "") for entry in entries}
 
 
 def read_completion(data: bytes) -> Work[str]:
     """Reads CompleteMultipartUpload, and returns the ETag, which may be empty."""
-    return unquote_etag(text_of((yield from read(data, "CompleteMultipartUploadResult")), "ETag") or "")
+    return unquote_etag(find_child_text((yield from read(data, "CompleteMultipartUploadResult")), "ETag") or "")
 
 
 def read_object_lock(data: bytes) -> Work[bool]:
     """Reads GetObjectLockConfiguration, and returns whether the lock is enabled."""
     tree = yield from read(data, "ObjectLockConfiguration")
-    return (text_of(tree, "ObjectLockEnabled") or "").strip() == "Enabled"
+    return (find_child_text(tree, "ObjectLockEnabled") or "").strip() == "Enabled"
 
 
 def read_text(data: bytes, root: str, name: str) -> Work[str]:
     """Returns the text of a required child of the root. Raises Corrupt if it is missing."""
-    text = text_of((yield from read(data, root)), name)
+    text = find_child_text((yield from read(data, root)), name)
     if not text:
         raise malformed_response_error(f"{root} has no {name}")
     return text
@@ -208,7 +212,9 @@ def read_text(data: bytes, root: str, name: str) -> Work[str]:
 def read_deletion(data: bytes) -> Work[tuple[Undeleted, ...]]:
     """Returns the per-object failures of DeleteObjects, which responds with 200 regardless."""
     tree = yield from read(data, "DeleteResult")
-    errors = [texts_of(error) for error in children(tree, "Error") if text_of(error, "Code") != "NoSuchKey"]
+    errors = [
+        child_texts_by_name(error) for error in children(tree, "Error") if find_child_text(error, "Code") != "NoSuchKey"
+    ]
     return tuple(
         Undeleted(key=error.get("Key", ""), why=error.get("Message") or error.get("Code", "")) for error in errors
     )

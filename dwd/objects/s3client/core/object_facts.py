@@ -36,7 +36,7 @@ _OWN_KEY = ("x-amz-server-side-encryption-customer-algorithm", "x-amz-server-sid
 
 def parse_remote_object(key: str, headers: Mapping[str, str]) -> RemoteObject:
     """Parses object metadata from lower-case response headers. Raises Corrupt remote.malformed_answer."""
-    size = size_of(headers)
+    size = parse_object_size(headers)
     modified = parse_http_date(headers.get("last-modified", ""))
     if size is None or modified is None:
         raise malformed_response_error("an object has no length or date")
@@ -64,7 +64,7 @@ def parse_remote_object(key: str, headers: Mapping[str, str]) -> RemoteObject:
     )
 
 
-def size_of(headers: Mapping[str, str]) -> int | None:
+def parse_object_size(headers: Mapping[str, str]) -> int | None:
     """Returns the size of the whole object, even for a range response."""
     total = headers.get("content-range", "").rpartition("/")[2]
     return parse_number(total or headers.get("content-length") or headers.get("x-goog-stored-content-length", ""))
@@ -108,7 +108,7 @@ def has_tags(headers: Mapping[str, str]) -> bool:
     return bool(parse_number(headers.get("x-amz-tagging-count", "")))
 
 
-def headers_of(said: ObjectHeaders) -> dict[str, str]:
+def build_metadata_headers(said: ObjectHeaders) -> dict[str, str]:
     """Returns the request headers that store an object with this metadata."""
     return {
         **({"x-amz-tagging": urlencode(said.tags, quote_via=quote)} if said.tags else {}),

@@ -22,8 +22,8 @@ from dwd.base.errors import (
     Unavailable,
 )
 from dwd.base.frozen import frozen
-from dwd.base.work import finish
-from dwd.objects.s3protocol.xml_read import Element, parse_document, texts_of
+from dwd.base.work import run_to_completion
+from dwd.objects.s3protocol.xml_read import Element, child_texts_by_name, parse_document
 
 DOCUMENT_BYTES_MAX = 64 * 1024
 """The size limit for an error response body. Real S3 error documents are smaller."""
@@ -125,10 +125,10 @@ def is_unsupported(error: DwError) -> bool:
 def _parse_error(body: bytes) -> dict[str, str]:
     """Returns the fields of an S3 error document, or an empty dict for any other body."""
     try:
-        tree: Element = finish(parse_document(body[:DOCUMENT_BYTES_MAX].strip()))
+        tree: Element = run_to_completion(parse_document(body[:DOCUMENT_BYTES_MAX].strip()))
     except InvalidArgument:
         return {}
-    return texts_of(tree) if tree.name == "Error" else {}
+    return child_texts_by_name(tree) if tree.name == "Error" else {}
 
 
 def _build_error(status: int, code: str, message: str, headers: Mapping[str, str], body: bytes) -> DwError:

@@ -23,8 +23,8 @@ from dwd.objects.s3protocol.signing import (
     UNSIGNED_PAYLOAD,
     SigningKeys,
     canonical_query,
-    scope_of,
-    signature,
+    compute_signature,
+    credential_scope,
     string_to_sign,
 )
 
@@ -73,7 +73,7 @@ class Signer:
         self._keys = SigningKeys(entries_max=16)
 
     def sign(self, request: Request, place: ServerAddress, keys: Keys, *, unix_seconds: int) -> SignedRequest:
-        base, start = place.url_parts(self._bucket)
+        base, start = place.origin_and_path(self._bucket)
         path = start + encode(request.key, keep="/")
         query = canonical_query(request.query)
         stamp = format_sigv4_date(unix_seconds)
@@ -89,11 +89,11 @@ class Signer:
         names = sorted(headers)
         signed = ";".join(names)
         lines = "".join(f"{name}:{' '.join(headers[name].split())}\n" for name in names)
-        scope = scope_of(stamp[:8], place.region)
+        scope = credential_scope(stamp[:8], place.region)
         text = string_to_sign(
             f"{request.method}\n{path}\n{query}\n{lines}\n{signed}\n{payload}", stamp=stamp, scope=scope
         )
-        digest = signature(self._keys.key(keys.secret_key, stamp[:8], place.region), text)
+        digest = compute_signature(self._keys.key(keys.secret_key, stamp[:8], place.region), text)
         headers["authorization"] = (
             f"{ALGORITHM} Credential={keys.access_key}/{scope}, SignedHeaders={signed}, Signature={digest}"
         )
@@ -106,9 +106,9 @@ class Signer:
         self, request: Request, place: ServerAddress, keys: Keys, *, unix_seconds: int, lasts_seconds: int
     ) -> str:
         """Returns a presigned URL that is valid for `lasts_seconds`. The request's headers are not signed."""
-        base, start = place.url_parts(self._bucket)
+        base, start = place.origin_and_path(self._bucket)
         path, stamp = start + encode(request.key, keep="/"), format_sigv4_date(unix_seconds)
-        scope = scope_of(stamp[:8], place.region)
+        scope = credential_scope(stamp[:8], place.region)
         auth_query = {
             "X-Amz-Algorithm": ALGORITHM,
             "X-Amz-Credential": f"{keys.access_key}/{scope}",
@@ -119,7 +119,7 @@ class Signer:
         query = canonical_query((*request.query, *auth_query.items()))
         canonical = f"{request.method}\n{path}\n{query}\nhost:{base.partition('://')[2]}\n\nhost\n{UNSIGNED_PAYLOAD}"
         text = string_to_sign(canonical, stamp=stamp, scope=scope)
-        digest = signature(self._keys.key(keys.secret_key, stamp[:8], place.region), text)
+        digest = compute_signature(self._keys.key(keys.secret_key, stamp[:8], place.region), text)
         if not {".", ".."}.isdisjoint(request.key.split("/")):  # browsers would take such segments out of the path
             path = start + encode(request.key)
         return f"{base}{path}?{query}&X-Amz-Signature={digest}"

@@ -24,7 +24,7 @@ def should_retry(error: DwError) -> bool:
     return error.retryable or isinstance(error, Corrupt)
 
 
-def pause_seconds(failures: int, rng: Rng) -> float:
+def choose_retry_seconds(failures: int, rng: Rng) -> float:
     """Returns a random retry delay that grows exponentially with the number of consecutive failures."""
     return rng.uniform(0.0, backoff.exponential(failures, PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX))
 

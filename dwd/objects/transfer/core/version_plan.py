@@ -11,10 +11,10 @@ from contextlib import suppress
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
-from dwd.base.ids import Stamp, stamp_ms, stamp_of
+from dwd.base.ids import Stamp, stamp_from_unix_ms, stamp_ms
 from dwd.base.versions import LATEST, Origin
 from dwd.meta.core.shard.rows import ObjectRow
-from dwd.objects.core.headers import origin_of
+from dwd.objects.core.headers import decode_import_origin
 from dwd.objects.core.names import NULL, parse_version
 from dwd.objects.s3client.core.answers import ListedVersion
 
@@ -31,7 +31,7 @@ class VersionCopy:
 
 def plan_key(source: Sequence[ListedVersion], target: Sequence[ObjectRow]) -> list[VersionCopy]:
     """Returns one entry for each version of the source, the latest first."""
-    by_id = {origin.version: row for row in target if (origin := origin_of(row.headers, row.modified))}
+    by_id = {origin.version: row for row in target if (origin := decode_import_origin(row.headers, row.modified))}
     by_id.update((NULL, row) for row in target if row.version < LATEST)
     taken, previous = {row.modified for row in target}, 0
     planned = []
@@ -42,7 +42,7 @@ def plan_key(source: Sequence[ListedVersion], target: Sequence[ObjectRow]) -> li
         if existing is not None and is_copied:
             stamp: int = existing.modified
         elif not (stamp := _parse_dwd_stamp(listed.version)):
-            stamp = max(stamp_of(listed.modified_unix_ms or 1), previous + 1)
+            stamp = max(stamp_from_unix_ms(listed.modified_unix_ms or 1), previous + 1)
             while stamp in taken:
                 stamp += 1
         previous, origin = stamp, Origin(version=listed.version, stamp=Stamp(stamp), etag=etag)
@@ -53,7 +53,7 @@ def plan_key(source: Sequence[ListedVersion], target: Sequence[ObjectRow]) -> li
 def find_deleted_at_source(source: Sequence[ListedVersion], target: Sequence[ObjectRow]) -> list[ObjectRow]:
     """Returns the imported versions that the source no longer has, the oldest first."""
     source_ids = {listed.version for listed in source}
-    imported = ((row, origin_of(row.headers, row.modified)) for row in reversed(target))
+    imported = ((row, decode_import_origin(row.headers, row.modified)) for row in reversed(target))
     return [row for row, origin in imported if origin is not None and origin.version not in source_ids]
 
 
@@ -62,7 +62,7 @@ def _is_copy(row: ObjectRow, source: ListedVersion) -> bool:
 
     For the null version, the ETag and time must also match, because only that version can be overwritten.
     """
-    origin = origin_of(row.headers, row.modified)
+    origin = decode_import_origin(row.headers, row.modified)
     if origin is None or (row.marker, row.size) != (source.marker, source.size):
         return False
     is_as_old = abs(stamp_ms(row.modified) - (source.modified_unix_ms or 0)) < 1_000

@@ -10,9 +10,9 @@ import shlex
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 
-from dwd.base.settings.frameworks import scope_of
+from dwd.base.settings.frameworks import parse_framework_key
 from dwd.base.settings.keys import split_key
-from dwd.base.units import first_few
+from dwd.base.units import join_first_few
 from dwd.regions.accounts.messages import describe_difference
 from dwd.regions.failover.core.inventory import (
     BACKED_UP,
@@ -55,7 +55,7 @@ def compare(
             yield from _compare_entries(direction, section, wanted, present)
     unrouted = sorted(set(target.unrouted_rules) - set(source.unrouted_rules))
     if unrouted and (target.sections.get(CHANNELS) or CHANNELS in target.oversized):
-        problem = f"no channel in {direction.target.name} receives the critical alerts of {first_few(unrouted, 3)}"
+        problem = f"no channel in {direction.target.name} receives the critical alerts of {join_first_few(unrouted, 3)}"
         yield direction.report(CHANNELS, problem, ADD_CHANNEL)
 
 
@@ -117,7 +117,7 @@ def _compare_settings(
         )
         subject, option = (f"{name} of {scope.bucket}", f" --bucket {scope.bucket}") if scope.bucket else (name, "")
         problem = f"{subject} is {value} in {model}, but {other_value} in {to_change}"
-        if switch := scope_of(key):
+        if switch := parse_framework_key(key):
             check, command = "frameworks", f"dwctl compliance enable {switch.framework}{option}"
         else:
             check, command = SETTINGS, f"dwctl settings set {name} {shlex.quote(value)}{option}"
@@ -157,7 +157,7 @@ def _compare_backups(
         if not scope.startswith(covered) and (not scope or is_shared(scope.partition("/")[0]))
     ]
     if uncovered:
-        problem = f"{direction.source.name} backs up {first_few(uncovered)}, but {direction.target.name} does not"
+        problem = f"{direction.source.name} backs up {join_first_few(uncovered)}, but {direction.target.name} does not"
         yield direction.report(BACKED_UP, problem, "dwctl backup policy set NAME --repo REPOSITORY --schedule daily")
 
 
@@ -167,8 +167,8 @@ def _compare_entries(
     source, target = direction.source.name, direction.target.name
     command = f"dwctl apply -f FILE # with the {section} from `dwctl export` in {source}"
     if missing := sorted(wanted.keys() - present.keys()):
-        problem = f"{target} lacks {section} of {source}: {first_few(missing)}"
+        problem = f"{target} lacks {section} of {source}: {join_first_few(missing)}"
         yield direction.report(section, problem, command, warn=False)
     if changed := sorted(name for name in wanted.keys() & present.keys() if wanted[name] != present[name]):
-        problem = f"{section} in {target} differ from those in {source}: {first_few(changed)}"
+        problem = f"{section} in {target} differ from those in {source}: {join_first_few(changed)}"
         yield direction.report(section, problem, command, warn=False)

@@ -10,7 +10,7 @@ from dwd.base.ids import RegionId
 from dwd.base.regions import Federation, Region, RegionState
 from dwd.base.units import format_duration
 from dwd.regions.failover.core.reports import FRESH_MS, Arrears, Observation, Outlook, RegionReport
-from dwd.regions.failover.core.transitions import describe_hold
+from dwd.regions.failover.core.transitions import describe_cooldown
 
 LAG_MS_MAX = 60_000
 """The replication lag above which a region counts as degraded."""
@@ -152,7 +152,7 @@ class Matrix:
                 for seen in report.observations
                 if seen.arrears and seen.arrears.parked and seen.region in self.names
             ]
-        hold = describe_hold(self.federation.charter, self._outlook.now_unix_ms)
+        hold = describe_cooldown(self.federation.charter, self._outlook.now_unix_ms)
         if hold and region.takes_writes and region.name in self.list_unreachable():
             return [f"{hold}; run `dwctl failover region {region.name} --unplanned`"]
         return []

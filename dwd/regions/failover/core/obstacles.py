@@ -53,7 +53,7 @@ def check_capacity(
         yield direction.report("capacity", problem, command, warn=False)
 
 
-def check_automatic(
+def check_auto_failover(
     direction: Direction, config: FederationConfig, target: Inventory | None, now_unix_ms: int
 ) -> Iterator[Finding]:
     """Yields the problems that affect automatic failover, if it is turned on."""
@@ -64,6 +64,6 @@ def check_automatic(
     if len(config.members()) < transitions.AUTOMATIC_MEMBERS_MIN:
         problem = "automatic failover is on, but one of two regions is no majority"
         yield direction.report(AUTOMATIC, problem, "dwctl region invite NAME --witness")
-    if direction.source.takes_writes and (hold := transitions.describe_hold(config, now_unix_ms)):
+    if direction.source.takes_writes and (hold := transitions.describe_cooldown(config, now_unix_ms)):
         command = f"dwctl failover region {direction.source.name} --unplanned # only if it is lost meanwhile"
         yield direction.report(AUTOMATIC, hold, command)

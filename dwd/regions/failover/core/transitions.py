@@ -25,14 +25,14 @@ AUTOMATIC_SECONDS_MIN = 10
 AUTOMATIC_MEMBERS_MIN = 3
 
 
-def record_of(charter: FederationConfig, name: str) -> Failover | None:
+def find_failover(charter: FederationConfig, name: str) -> Failover | None:
     """Returns the failover record with this name, if the federation config still has it."""
     return next((record for record in charter.failovers if record.name == name), None)
 
 
 def begin(charter: FederationConfig, record: Failover) -> FederationConfig:
     """Starts a planned failover by closing the source to writes. Raises Conflict."""
-    if record_of(charter, record.name) is not None:
+    if find_failover(charter, record.name) is not None:
         return charter
     for existing in charter.failovers:
         if existing.outcome is Outcome.RUNNING:
@@ -58,7 +58,7 @@ def switch_clients(charter: FederationConfig, name: str) -> FederationConfig:
 
 def require_not_canceled(charter: FederationConfig, name: str) -> Failover:
     """Returns the failover's record. Raises Conflict if it was canceled or no longer exists."""
-    record = record_of(charter, name)
+    record = find_failover(charter, name)
     if record is None or record.outcome is Outcome.CANCELLED:
         raise Conflict("failover.cancelled", f"failover {name} was cancelled", hint="see `dwctl failover history`")
     return record
@@ -69,7 +69,7 @@ def cancel(charter: FederationConfig, record: Failover) -> FederationConfig:
 
     A failover that has not started is recorded as canceled, so that it can never start.
     """
-    existing = record_of(charter, record.name)
+    existing = find_failover(charter, record.name)
     if existing is not None:
         if existing.outcome is not Outcome.RUNNING:
             return charter
@@ -83,7 +83,7 @@ def fence(charter: FederationConfig, record: Failover, *, opening: bool = False)
     If `opening` is true, a target that is closed or still being seeded is opened. Once the last open region is lost, no
     other transition can open a region.
     """
-    if record_of(charter, record.name) is not None:
+    if find_failover(charter, record.name) is not None:
         return charter
     charter = _cancel_failovers(charter, record.source)
     source = charter.region_by_number(record.source)
@@ -111,18 +111,18 @@ def set_auto_failover(charter: FederationConfig, seconds: int) -> FederationConf
 
 def may_auto_fail_over(charter: FederationConfig, now_unix_ms: int) -> bool:
     """Returns whether automatic failover is on, and has not happened in the last hour."""
-    return charter.auto_failover_seconds > 0 and not compute_hold_ms(charter, now_unix_ms)
+    return charter.auto_failover_seconds > 0 and not compute_cooldown_ms(charter, now_unix_ms)
 
 
-def compute_hold_ms(charter: FederationConfig, now_unix_ms: int) -> int:
+def compute_cooldown_ms(charter: FederationConfig, now_unix_ms: int) -> int:
     """Returns the milliseconds until another automatic failover is allowed, under the limit of one per hour."""
     starts = [record.began_unix_ms for record in charter.failovers if record.manner is FailoverKind.AUTOMATIC]
     return max(0, max(starts) + AUTOMATIC_EVERY_MS - now_unix_ms) if starts and charter.auto_failover_seconds else 0
 
 
-def describe_hold(charter: FederationConfig, now_unix_ms: int) -> str:
+def describe_cooldown(charter: FederationConfig, now_unix_ms: int) -> str:
     """Describes the wait until the next automatic failover is allowed, or returns an empty string if there is none."""
-    if not (hold_ms := compute_hold_ms(charter, now_unix_ms)):
+    if not (hold_ms := compute_cooldown_ms(charter, now_unix_ms)):
         return ""
     return f"automatic failover is held back for {format_duration(hold_ms / 1000)} by the limit of one an hour"
 
@@ -148,7 +148,7 @@ def measure_data_loss(record: Failover, unsent: Arrears, now_unix_ms: int) -> Ri
 
 def record_data_loss(charter: FederationConfig, name: str, risk: Risk) -> FederationConfig:
     """Replaces a failover's estimated data loss with the first measurement from its source."""
-    record = record_of(charter, name)
+    record = find_failover(charter, name)
     return charter if record is None or record.is_risk_known else _store_record(charter, replace(record, risk=risk))
 
 

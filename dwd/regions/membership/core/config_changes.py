@@ -9,7 +9,7 @@ from dwd.base.errors import AlreadyExists, Busy, Conflict, InvalidArgument, Perm
 from dwd.base.ids import RegionId
 from dwd.base.regions import Federation, FederationConfig, Invitation, Region, RegionState
 from dwd.base.strong_buckets import PactState
-from dwd.base.validation.fields import Refusal, TextField, declare
+from dwd.base.validation.fields import Refusal, TextField, register_field
 from dwd.base.validation.names import LABEL, NAME
 from dwd.base.validation.rules import length_rule, pattern_rule
 
@@ -18,13 +18,13 @@ INVITATIONS_MAX = 32
 ENDPOINTS_MAX = 16
 LABELS_MAX = 16
 
-REGION_NAME = declare(
+REGION_NAME = register_field(
     TextField(name="region.name", about="The name of a region.", rules=NAME, refusal=Refusal(code="federation.name"))
 )
-REGION_LABEL = declare(
+REGION_LABEL = register_field(
     TextField(name="region.label", about="A label of a region.", rules=LABEL, refusal=Refusal(code="federation.label"))
 )
-ENDPOINT = declare(
+ENDPOINT = register_field(
     TextField(
         name="region.endpoint",
         about="The address at which other regions reach a region.",
@@ -32,7 +32,7 @@ ENDPOINT = declare(
         refusal=Refusal(code="federation.endpoint"),
     )
 )
-S3_URL = declare(
+S3_URL = register_field(
     TextField(
         name="region.s3_url",
         about="The S3 endpoint for the clients of a region.",

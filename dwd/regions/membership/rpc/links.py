@@ -296,7 +296,7 @@ class GrpcLinks:
 
     def _authorize_caller(self, context: grpc.aio.ServicerContext[Any, Any], audience: Audience) -> Region:
         epoch = next((str(value) for name, value in context.invocation_metadata() or () if name == EPOCH), "")
-        return self._admission.region_of(peer_of(context), parse_number(epoch) or 0, audience)
+        return self._admission.authorize_region(peer_of(context), parse_number(epoch) or 0, audience)
 
     def _add_unary_method(self, method: str, answer: Callable[..., Awaitable[bytes]]) -> None:
         if self._server is not None:

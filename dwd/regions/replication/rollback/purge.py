@@ -19,7 +19,7 @@ from dwd.base.crdt.clock import covers, lowest_dot, next_dot, region_of
 from dwd.base.crdt.register import NO_DOT, Ruling, overwrite
 from dwd.base.errors import Conflict, PermissionDenied
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP, Stamp, stamp_ms, stamp_of
+from dwd.base.ids import CONTROL_GROUP, Stamp, stamp_from_unix_ms, stamp_ms
 from dwd.base.regions import Region, RegionState
 from dwd.base.strong_buckets import Pact, PactState
 from dwd.base.versions import NULL_VERSION, conflict_version_id, is_hidden_version
@@ -156,7 +156,7 @@ class Purge:
                 slot=entry.slot,
                 changed=entry.changed,
                 withdrawn=True,
-                lost_to=NO_DOT if self.heard.covers(entry.changed) else lowest,
+                lost_to=NO_DOT if self.heard.proves_delivery(entry.changed) else lowest,
             )
             for entry in unsent
         ]
@@ -229,7 +229,9 @@ class Purge:
     def _was_delivered(self, entry: Sighting) -> bool:
         if entry.deleted or entry.left_out:
             return False
-        sent_later = self.heard.covers(entry.changed) and self._added_unix_ms() < self.heard.uptimes[-1].until_unix_ms
+        sent_later = (
+            self.heard.proves_delivery(entry.changed) and self._added_unix_ms() < self.heard.uptimes[-1].until_unix_ms
+        )
         return entry.delivery is Delivery.ACKNOWLEDGED or sent_later
 
     async def _delete(self, gone: Sequence[Sighting]) -> None:
@@ -249,7 +251,7 @@ class Purge:
 
     async def _write_tombstone(self, entry: SharedEntry) -> None:
         old, row = entry.register, self.row
-        dot = next_dot(old.newest, stamp_of(self.clock.unix_ms()), self.own.number)
+        dot = next_dot(old.newest, stamp_from_unix_ms(self.clock.unix_ms()), self.own.number)
         tombstone = overwrite(old, dot, deleted=True)
         if (
             entry.slot.name == NULL_VERSION

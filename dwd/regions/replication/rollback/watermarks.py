@@ -23,7 +23,7 @@ from dwd.base.clock import Clock
 from dwd.base.crdt.clock import SKEW_MS_MAX
 from dwd.base.errors import DwError, PermissionDenied, Unavailable
 from dwd.base.frozen import frozen
-from dwd.base.ids import RegionId, Stamp, stamp_ms, stamp_of
+from dwd.base.ids import RegionId, Stamp, stamp_from_unix_ms, stamp_ms
 from dwd.base.regions import Federation, Region, RegionState
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import RecordEvent, Severity
@@ -67,7 +67,7 @@ class Watermark:
     uptimes: tuple[Uptime, ...] = ()
     delivered: Stamp = Stamp(0)
 
-    def covers(self, changed: Stamp) -> bool:
+    def proves_delivery(self, changed: Stamp) -> bool:
         """Returns whether this watermark proves that the peer had acknowledged the change with timestamp `changed`.
 
         Change timestamps follow those of other regions, so they can be ahead of the local clock. No other copy of this
@@ -242,10 +242,10 @@ class Watermarks:
             _log.warning("this region is running on outdated disks and is catching up", region=peer.name)
         self._found_stale = True
         # What was written since the start has not been delivered, even where the clock was set back with the disks.
-        delivered = min(answer.heard.delivered, stamp_of(self._started_unix_ms))
+        delivered = min(answer.heard.delivered, stamp_from_unix_ms(self._started_unix_ms))
         return replace(answer, heard=replace(answer.heard, delivered=delivered))
 
-    async def advance(self, peer: Region) -> None:
+    async def send_next(self, peer: Region) -> None:
         """Sends the next watermark to the peer, unless the disks are stale."""
         if await self.check(peer, deadline=self._clock.monotonic() + ASK_SECONDS) is not None:
             return
@@ -255,7 +255,7 @@ class Watermarks:
             for lag in await read_backlogs(self._meta, deadline=self._new_deadline())
             if lag.region == peer.number
         ]
-        delivered = Stamp(min([stamp_of(watermark.uptimes[-1].until_unix_ms), *oldest]) - 1)
+        delivered = Stamp(min([stamp_from_unix_ms(watermark.uptimes[-1].until_unix_ms), *oldest]) - 1)
         await self._ask(peer, replace(watermark, delivered=delivered), self._new_deadline())
 
     async def record_stop_time(self) -> None:

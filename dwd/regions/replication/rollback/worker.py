@@ -16,7 +16,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import DwError, InvariantViolation
 from dwd.base.ids import CONTROL_GROUP, GroupId, RegionId
 from dwd.base.regions import Region, RegionState
-from dwd.base.units import first_few
+from dwd.base.units import join_first_few
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import Severity
 from dwd.meta.core.control.replication.commands import SumAccounts
@@ -124,7 +124,7 @@ class RollbackWatch:
         state.accounts, state.is_due = accounts, state.is_due or written or accounts != state.accounts
         if state.is_due:
             try:
-                await self._watermarks.advance(peer)
+                await self._watermarks.send_next(peer)
             except DwError:
                 if written:
                     await self._watermarks.record_uptime(peer)
@@ -189,7 +189,7 @@ class RollbackWatch:
 
     async def _abandon_catch_up(self, peer: Region, behind: Behind, what_happened: str) -> None:
         others = [region.name for region in self._watermarks.peers_ahead() if region.number != peer.number]
-        when = f" only after it has caught up with {first_few(others)}" if others else ""
+        when = f" only after it has caught up with {join_first_few(others)}" if others else ""
         revived = "" if behind.purged else "Objects that were deleted or disposed of may be served again. "
         text = (
             f"Region {peer.name} was {what_happened}, so this region serves the data it has{when}. "

@@ -10,7 +10,7 @@ from opentelemetry.sdk.metrics import export as otel
 from dwd.base.frozen import frozen
 from dwd.base.work import Work
 from dwd.runtime.observability import metrics
-from dwd.runtime.observability.otlp.spans import SCOPE, resource_of
+from dwd.runtime.observability.otlp.spans import SCOPE, build_node_resource
 
 _CUMULATIVE = otel.AggregationTemporality.CUMULATIVE
 _NOT_KEPT = cast("float", None)
@@ -39,7 +39,9 @@ def collect(node: str, period: Period) -> Work[otel.MetricsData]:
             )
             yield
     scope = otel.ScopeMetrics(scope=SCOPE, metrics=exported, schema_url="")
-    return otel.MetricsData([otel.ResourceMetrics(resource=resource_of(node), scope_metrics=[scope], schema_url="")])
+    return otel.MetricsData(
+        [otel.ResourceMetrics(resource=build_node_resource(node), scope_metrics=[scope], schema_url="")]
+    )
 
 
 def _convert_metric(instrument: metrics.Instrument, period: Period) -> otel.Sum | otel.Gauge | otel.Histogram | None:

@@ -40,7 +40,7 @@ class _SpanPosition:
 
 
 @lru_cache(maxsize=1_024)
-def resource_of(node: str) -> Resource:
+def build_node_resource(node: str) -> Resource:
     return Resource({"service.name": "dwd", "service.instance.id": node})
 
 
@@ -68,7 +68,7 @@ def _unpack_span_tree(packed: Any, position: _SpanPosition) -> Iterator[Readable
         name=str(name),
         context=context,
         parent=position.parent,
-        resource=resource_of(position.node),
+        resource=build_node_resource(position.node),
         attributes=dict(attributes) | ({"error.type": str(error)} if error else {}),
         kind=SpanKind.SERVER if position.is_entry else SpanKind.INTERNAL,
         status=Status(StatusCode.ERROR, str(error)) if error else Status(),

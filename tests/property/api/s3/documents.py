@@ -18,13 +18,13 @@ from dwd.api.s3.core import (
     versions,
 )
 from dwd.api.s3.core.access_lists import read_acl_document
-from dwd.api.s3.core.batch_delete import read_batch
-from dwd.api.s3.core.storage_classes import read_restore
+from dwd.api.s3.core.batch_delete import parse_delete_batch
+from dwd.api.s3.core.storage_classes import parse_restore_days
 from dwd.api.s3.core.tagging import BUCKET_TAGS_MAX, read_tags, tags_document
 from dwd.api.s3.core.uploads import read_completion
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 from dwd.objects.access.actions import Action
-from dwd.objects.access.decide import BucketRules, Request, decide
+from dwd.objects.access.decide import BucketRules, Request, decide_access
 from dwd.objects.access.document import read_policy
 from dwd.objects.access.facts import RequestFacts, build_condition_context
 from dwd.objects.access.principals import Principal
@@ -49,7 +49,7 @@ class Document:
 
 
 def _write_lifecycle(rules: Any) -> bytes:
-    return finish(lifecycle.lifecycle_document(Rules(rules=rules)))
+    return run_to_completion(lifecycle.lifecycle_document(Rules(rules=rules)))
 
 
 def _expire(rules: Any) -> dict[str, str]:
@@ -67,7 +67,7 @@ def _judge(policy: Any) -> None:
     for user, action, key in (("bob", Action.GET_OBJECT, "bob/k"), ("bob", Action.LIST_BUCKET, None), ("", *_PUT)):
         principal = Principal(user=user)
         context = build_condition_context(facts, principal, "alice")
-        decide(Request(action=action, principal=principal, context=context, bucket="bkt", key=key), rules)
+        decide_access(Request(action=action, principal=principal, context=context, bucket="bkt", key=key), rules)
 
 
 _PUT = (Action.PUT_OBJECT, "k")
@@ -121,11 +121,14 @@ DOCUMENTS = (
         write=notifications.rules_document,
     ),
     Document(resource="policy", example=_POLICY, read=partial(read_policy, bucket="bkt"), use=_judge),
-    Document(resource="delete", example=_BATCH, read=read_batch),
+    Document(resource="delete", example=_BATCH, read=parse_delete_batch),
     Document(resource="uploadId", example=_PARTS, read=read_completion, of_object=True),
     Document(resource="object-lock", example=_LOCK, read=object_lock.read_rule, write=object_lock.rule_document),
     Document(
-        resource="logging", example=_LOGGING, read=access_lines.read_target, write=access_lines.render_logging_status
+        resource="logging",
+        example=_LOGGING,
+        read=access_lines.parse_logging_status,
+        write=access_lines.render_logging_status,
     ),
     Document(
         resource="encryption",
@@ -174,7 +177,7 @@ DOCUMENTS = (
     Document(
         resource="restore",
         example=b"<RestoreRequest><Days>1</Days></RestoreRequest>",
-        read=read_restore,
+        read=parse_restore_days,
         of_object=True,
     ),
 )

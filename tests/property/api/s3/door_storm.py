@@ -17,7 +17,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.meta.core.control.commands import CreateUser
 from dwd.objects.s3protocol.dates import format_sigv4_date
 from dwd.objects.s3protocol.encoding import decode, encode
-from dwd.objects.s3protocol.signing import ALGORITHM, UNSIGNED_PAYLOAD, signature, signing_key, string_to_sign
+from dwd.objects.s3protocol.signing import ALGORITHM, UNSIGNED_PAYLOAD, compute_signature, signing_key, string_to_sign
 from tests.property.api.s3.documents import DOCUMENTS
 from tests.property.api.s3.garbling import Garbler
 from tests.property.api.s3.heads import METHODS, headers_of, query_of
@@ -107,7 +107,7 @@ def _signed(method: str, target: str, headers: dict[str, str], length: int) -> b
     )
     head = parse_head(method, target, said)
     request = f"{method}\n{encode(decode(head.raw_path), keep='/')}\n{build_canonical_tail(head, claim)}"
-    made = signature(
+    made = compute_signature(
         signing_key(SECRET_KEY, claim.date, claim.region), string_to_sign(request, stamp=stamp, scope=claim.scope)
     )
     names = ";".join(claim.signed_headers)

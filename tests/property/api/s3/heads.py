@@ -15,7 +15,7 @@ from dwd.api.s3.core.object_headers import read_object_headers, reject_unsupport
 from dwd.api.s3.core.payload import plan_payload
 from dwd.api.s3.core.ranges import parse_copy_range, parse_range
 from dwd.api.s3.core.routing import route
-from dwd.api.s3.core.sigv2 import is_query_signed, read_query_claim, verify_query
+from dwd.api.s3.core.sigv2 import is_presigned_v2, read_query_claim, verify_presigned_v2
 from dwd.api.s3.core.sigv4 import read_claim, verify
 from dwd.api.s3.core.storage_classes import parse_storage_class
 from dwd.api.s3.core.tagging import parse_tagging_header
@@ -114,8 +114,8 @@ def _verify_4(head: RequestHead) -> None:
 
 
 def _verify_2(head: RequestHead) -> None:
-    if is_query_signed(head):
-        verify_query(head, read_query_claim(head, now_seconds=NOW_SECONDS), "secret", host_bucket="bkt")
+    if is_presigned_v2(head):
+        verify_presigned_v2(head, read_query_claim(head, now_seconds=NOW_SECONDS), "secret", host_bucket="bkt")
 
 
 READERS: tuple[Callable[[RequestHead], Any], ...] = (

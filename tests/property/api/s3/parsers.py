@@ -14,7 +14,7 @@ from dwd.api.s3.core.head import check_headers
 from dwd.api.s3.core.post_policy import check_policy, read_form_claim, verify_form
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.validation.rules import ONE_LINE
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 from tests.property.api.s3.documents import DOCUMENTS
 from tests.property.api.s3.garbling import Garbler
 from tests.property.api.s3.heads import READERS, head_of
@@ -47,11 +47,11 @@ def _read_document(garbler: Garbler) -> None:
     kind = garbler.one_of(DOCUMENTS)
     data = garbler.garbled(kind.example)
     try:
-        found = finish(kind.read(data))
+        found = run_to_completion(kind.read(data))
     except DwError:
         return
     if kind.write is not None and found is not None:
-        assert finish(kind.read(kind.write(found))) == found, kind.resource
+        assert run_to_completion(kind.read(kind.write(found))) == found, kind.resource
     with suppress(DwError):
         assert all(ONE_LINE.holds(value) for value in (kind.use(found) or {}).values()), kind.resource
 

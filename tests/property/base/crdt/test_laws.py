@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from dwd.base.crdt.clock import REGION_ID_MAX, dot_at, next_dot, region_of
 from dwd.base.crdt.merkle import digest_of
 from dwd.base.crdt.notes import edit_notes
-from dwd.base.crdt.register import Register, displaces, merge, overwrite
-from dwd.base.crdt.resolutions import build_resolution, expire
+from dwd.base.crdt.register import Register, merge, overwrite, overwrites_unseen
+from dwd.base.crdt.resolutions import build_expiry_tombstone, build_resolution
 from dwd.base.ids import RegionId, Stamp
 
 REGIONS = st.integers(0, 2)
@@ -45,7 +45,7 @@ class Regions:
             self._take(step)
 
     def merge(self, here: int, there: int) -> None:
-        if displaces(self.held[there], self.held[here]):
+        if overwrites_unseen(self.held[there], self.held[here]):
             assert self.held[here].dot not in self.ancestors[self.held[there].dot], "a conflict that is none"
             self.recorded.add(self.held[here].dot)
         self.held[here] = merge(self.held[here], self.held[there])
@@ -57,7 +57,7 @@ class Regions:
         if verb == "merge":
             self.merge(here, there)
         elif verb != "edit":
-            made = {"rule": build_resolution(old, dot), "expire": expire(old, dot)}
+            made = {"rule": build_resolution(old, dot), "expire": build_expiry_tombstone(old, dot)}
             self.held[here] = made.get(verb) or overwrite(old, dot, deleted=verb == "delete")
             self.latest = self.latest if verb in made else max(self.latest, dot)
             self.ancestors[dot] = {old.dot, *self.ancestors[old.dot]}

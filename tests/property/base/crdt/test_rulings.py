@@ -23,7 +23,7 @@ from dwd.meta.core.shard.replication.conflict_commands import CloseConflict, Con
 from dwd.meta.core.shard.replication.queries import GetParcel
 from dwd.meta.core.shard.replication.rows import SharedEntry
 from dwd.meta.core.versions import NEWEST, OLDEST
-from dwd.regions.conflicts.strategies import plan_for
+from dwd.regions.conflicts.strategies import plan_resolution
 from tests.support.fakes.meta_group import Group
 from tests.support.fakes.virtual_time import SeededRng
 
@@ -111,7 +111,7 @@ class Story:
     def _rule(self, region: RegionId) -> bool:
         shard = self._shards[region]
         for one in shard.ask(ConflictsPage(bucket="b", prefix=self._key)).records:
-            if (keep := plan_for(one, PRIORITY, self._charter, Versioning.OFF).keep) is Keep.LOSER:
+            if (keep := plan_resolution(one, PRIORITY, self._charter, Versioning.OFF).keep) is Keep.LOSER:
                 shard.send(
                     CloseConflict(
                         **self._where, dot=one.loser.dot, seen=one.current_stamp, keep=keep, who="", automatic=True

@@ -38,7 +38,7 @@ def test_hints_stay_bounded_and_never_go_back(told: list[Hint | dict[NodeId, str
             hints.add_reported_address(*event)
         kept = {hint.node: hint for hint in hints.list_hints()}
         assert kept.keys() <= members.keys() - {OWN}
-        assert all(hint.order >= before[node].order for node, hint in kept.items() if node in before)
+        assert all(hint.sort_key >= before[node].sort_key for node, hint in kept.items() if node in before)
         for node in members:
             assert len(hints.list_addresses(node)) <= 2 + LEADS_MAX
             said = {members[node], *([kept[node].address] if node in kept else [])}

@@ -191,7 +191,7 @@ class World:
         for correlation, number in message:
             caller = self.callers[number] if number < len(self.callers) else Caller(number, 7, 11, 0, 0.0)
             weighed.append((correlation, number, caller.size, caller.answer_bytes))
-        before = self.serving.open_calls
+        before = self.serving.unanswered_count
         try:
             refused = self.serving.received(weighed)
         except Corrupt:
@@ -336,7 +336,7 @@ class World:
         unsent = [c for c in self.open.values() if not c.sent and not c.gone]
         assert self.asking.queued >= len(unsent)
         under_way = [c.size + c.answer_bytes for c in self.open.values() if c.sent]
-        assert self.asking.under_way_bytes == sum(under_way)
+        assert self.asking.in_flight_bytes == sum(under_way)
         assert sum(under_way) <= ASK_WINDOW or len(under_way) == 1
         present = {asked.waiter for asked in self.asking.waiting}
         assert {c for c in self.open.values() if not c.gone} <= present <= set(self.open.values())
@@ -349,7 +349,7 @@ class World:
         assert not self.serving.can_read or (not waits and held < SERVE_WINDOW), "more is read than there is room for"
         if not (self.calls or self.answers or self.unsent or self.started != self.received):
             assert held == 0
-            assert self.serving.open_calls == 0
+            assert self.serving.unanswered_count == 0
         if self.asking.finished:
             assert not self.open
         if self.serving.finished and not self.over:

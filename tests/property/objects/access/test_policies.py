@@ -12,9 +12,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from dwd.base.errors import InvalidArgument
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 from dwd.objects.access.actions import Action
-from dwd.objects.access.decide import BucketRules, Reason, Request, decide
+from dwd.objects.access.decide import BucketRules, Reason, Request, decide_access
 from dwd.objects.access.document import read_policy
 from dwd.objects.access.facts import NO_FACTS, build_condition_context
 from dwd.objects.access.policy import Policy
@@ -71,7 +71,7 @@ statements = st.fixed_dictionaries(
 
 
 def policy(*given: object) -> Policy:
-    return finish(read_policy(json.dumps({"Version": "2012-10-17", "Statement": given}).encode(), "data"))
+    return run_to_completion(read_policy(json.dumps({"Version": "2012-10-17", "Statement": given}).encode(), "data"))
 
 
 def ask(rules: BucketRules, who: Principal, action: Action, key: str | None) -> Request:
@@ -88,7 +88,7 @@ def ask(rules: BucketRules, who: Principal, action: Action, key: str | None) -> 
 @given(st.dictionaries(st.sampled_from(["Version", "Id", "Statement"]), values, max_size=3) | values)
 def test_whatever_is_not_a_policy_is_refused_as_such(document: object) -> None:
     with suppress(InvalidArgument):
-        finish(read_policy(json.dumps(document).encode(), "data"))
+        run_to_completion(read_policy(json.dumps(document).encode(), "data"))
 
 
 @given(values)
@@ -100,7 +100,7 @@ def test_a_statement_of_anything_is_read_or_refused(statement: object) -> None:
 @given(st.binary(max_size=50))
 def test_bytes_are_read_or_refused(data: bytes) -> None:
     with suppress(InvalidArgument):
-        finish(read_policy(b"{" + data, "data"))
+        run_to_completion(read_policy(b"{" + data, "data"))
 
 
 @given(
@@ -116,14 +116,14 @@ def test_one_more_denial_lets_in_nobody(
     before = BucketRules(owner="ann", policy=policy(*given))
     after = BucketRules(owner="ann", policy=policy(*given, {**more, "Effect": "Deny"}))
     request = ask(before, who, action, key)
-    assert decide(request, before).allowed or not decide(request, after).allowed
+    assert decide_access(request, before).allowed or not decide_access(request, after).allowed
 
 
 @given(st.lists(statements, min_size=1, max_size=4))
 def test_the_owner_can_always_remove_the_policy(given: list[object]) -> None:
     shut = {"Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": "arn:aws:s3:::data"}
     rules = BucketRules(owner="ann", policy=policy(*given, shut))
-    decision = decide(ask(rules, OWNER, Action.DELETE_BUCKET_POLICY, None), rules)
+    decision = decide_access(ask(rules, OWNER, Action.DELETE_BUCKET_POLICY, None), rules)
     assert decision.allowed
     assert decision.reason is Reason.KEEPS_POLICY
-    assert not decide(ask(rules, BOB, Action.DELETE_BUCKET_POLICY, None), rules).allowed
+    assert not decide_access(ask(rules, BOB, Action.DELETE_BUCKET_POLICY, None), rules).allowed

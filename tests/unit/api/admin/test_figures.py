@@ -8,7 +8,7 @@ import pytest
 
 from dwd.api.admin.context import DeviceReport
 from dwd.api.admin.rpc.cluster_health import assess_health
-from dwd.api.admin.rpc.device_state import state_of
+from dwd.api.admin.rpc.device_state import describe_device_state
 from dwd.api.admin.rpc.healing import _unknown
 from dwd.api.admin.rpc.shard_stats import add_stats
 from dwd.api.admin.why.explanation import RECOVER
@@ -146,6 +146,6 @@ def test_device_is_called_what_is_worst_about_it(facts: dict[str, Any], state: s
     report = DeviceReport(
         device=DeviceId(1), path="/d", weight=1, used=0, free=0, total=1, fragments=0, **{"failed": "", **facts}
     )
-    found, reason = state_of(report)
+    found, reason = describe_device_state(report)
     assert found == state
     assert words in reason

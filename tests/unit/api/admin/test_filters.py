@@ -25,7 +25,7 @@ ODD = AuditEvent(
 
 class History:
     async def query(self, query: Query, **_: Any) -> Page:
-        return Page(records=(ODD,) if query.selects(ODD) else (), cursor=0)
+        return Page(records=(ODD,) if query.matches(ODD) else (), cursor=0)
 
 
 FILTERS = AuditFilters(History(), ["s3:CreateBucket", "s3:UploadPart"])

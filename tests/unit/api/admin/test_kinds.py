@@ -16,7 +16,7 @@ from dwd.api.admin.rpc.keys import KeysServicer
 from dwd.api.plugins.access import PREFIX
 from dwd.api.plugins.registry import METHODS
 from dwd.base.errors import SafetyRefused
-from dwd.features.backup.control import save_records
+from dwd.features.backup.control import snapshot_records
 from dwd.features.upgrade.rollback_guard import RollbackGuard
 from dwd.meta.core.control.backup_rules import Saved
 from dwd.net.keys import vault
@@ -28,7 +28,7 @@ from tests.support.fakes.object_node import object_node
 
 
 def test_each_name_table_and_record_has_one_owner() -> None:
-    kinds = [kind for declared in KINDS.all() for kind in declared]
+    kinds = [kind for declared in KINDS.load_all() for kind in declared]
     for names in ([kind.name for kind in kinds], [name for kind in kinds for name in (*kind.tables, *kind.records)]):
         assert [name for name, count in Counter(names).items() if count > 1] == []
 
@@ -51,9 +51,9 @@ async def test_declaration_alone_backs_up_a_record_and_blocks_a_rollback(
     monkeypatch.setitem(lazy._loaded, "notes:KINDS", (kind,))
     async with dr_node(tmp_path) as node:
         await node.parts.records("note", dict).put("a", {})
-        assert (await save_records(node.parts)).records == ()
+        assert (await snapshot_records(node.parts)).records == ()
         monkeypatch.setattr(KINDS, "registered", [*KINDS.registered, KINDS.add("notes:KINDS")])
-        assert [record.path for record in (await save_records(node.parts)).records] == ["note/a"]
+        assert [record.path for record in (await snapshot_records(node.parts)).records] == ["note/a"]
         guard = RollbackGuard(AsyncMock(), node.parts)
         assert await guard.way_back(20) == ()
         with pytest.raises(SafetyRefused, match="note a is new"):

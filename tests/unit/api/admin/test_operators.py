@@ -12,7 +12,7 @@ import pytest
 
 from dwd.api.admin import operators, scopes
 from dwd.base.errors import Conflict, DwError, InvalidArgument, PermissionDenied, SafetyRefused, Unavailable
-from dwd.base.ids import NodeId, Stamp, stamp_of
+from dwd.base.ids import NodeId, Stamp, stamp_from_unix_ms
 from dwd.meta.core.command_versions import require_version
 from dwd.meta.core.control.commands import AddOperator, RenewOperator, RevokeOperator
 from dwd.meta.core.control.operators import VERSION
@@ -252,11 +252,11 @@ def test_alarm_says_which_certificate_ends_soon(life: int, left: int, told: str)
     now = CLOCK.unix_ms()
     ends = now + left * DAY_MS
     known = row("ann", expires_unix_ms=ends)
-    known = replace(known, changed=Stamp(stamp_of(ends - life * DAY_MS)))
+    known = replace(known, changed=Stamp(stamp_from_unix_ms(ends - life * DAY_MS)))
     found = operators.list_operator_warnings([known], now)
     assert (told in found[0]) if told else not found
     assert not operators.list_operator_warnings([replace(known, standing=Standing.DISABLED)], now)
-    assert operators.state_of(known, now) == ("expired" if left < 0 else "active")
+    assert operators.get_operator_state(known, now) == ("expired" if left < 0 else "active")
 
 
 def test_role_is_one_of_four() -> None:

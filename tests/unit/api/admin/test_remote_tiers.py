@@ -44,18 +44,18 @@ async def test_remote_is_kept_while_a_class_or_a_block_needs_it(tiered: TierNode
     await tiered.service.put(ADMIN, "bkt", "k", BytesBody(b"x" * 50_000), headers=headers, deadline=soon())
     await tiered.settle()
     with pytest.raises(Conflict, match="GLACIER"):
-        await storage_classes.check_unused(later, "far")
+        await storage_classes.require_unused_tiers(later, "far")
     await storage_classes.set_storage_class(later, "GLACIER", "", by="ann")
     with pytest.raises(Conflict, match="1 block in use"):
-        await storage_classes.check_unused(later, "far")
+        await storage_classes.require_unused_tiers(later, "far")
     await tiered.service.delete(ADMIN, "bkt", "k", deadline=soon())
     with pytest.raises(Conflict, match="1 block pending deletion"):
-        await storage_classes.check_unused(later, "far")
+        await storage_classes.require_unused_tiers(later, "far")
     await tiered.settle()
     with pytest.raises(Busy, match="in transit"):
-        await storage_classes.check_unused(now, "far")
-    assert await storage_classes.check_unused(later, "far") == (DEPOT.scheme,)
-    assert await storage_classes.check_unused(later, "other") == ()
+        await storage_classes.require_unused_tiers(now, "far")
+    assert await storage_classes.require_unused_tiers(later, "far") == (DEPOT.scheme,)
+    assert await storage_classes.require_unused_tiers(later, "other") == ()
 
 
 async def test_remote_with_blocks_gets_new_keys_and_no_other_endpoint(tiered: TierNode) -> None:

@@ -44,7 +44,7 @@ async def test_only_the_revoked_link_is_refused(tmp_path: Path) -> None:
         try:
             assert await statuses() == [200, 200]
             context = SimpleNamespace(meta=meta, clock=CLOCK, deadline=lambda *_: soon())
-            await browsing.revoke(context, browsing.link_id_of_url(links[0]), by="op")
+            await browsing.revoke_share_link(context, browsing.link_id_of_url(links[0]), by="op")
             assert await statuses() == [403, 200]
         finally:
             await server.stop(0.1)
@@ -57,10 +57,10 @@ async def test_revocations_are_bounded_and_go_when_their_links_have_expired(tmp_
         clock = SimpleNamespace(monotonic=CLOCK.monotonic, unix_ms=wall.unix_ms)
         context = SimpleNamespace(meta=node.parts.meta, clock=clock, deadline=lambda *_: soon())
         with pytest.raises(InvalidArgument):
-            await browsing.revoke(context, "http://s3/bkt/k", by="op")
+            await browsing.revoke_share_link(context, "http://s3/bkt/k", by="op")
         for _ in range(2):
-            await browsing.revoke(context, "a" * 24, by="op")
+            await browsing.revoke_share_link(context, "a" * 24, by="op")
         with pytest.raises(Busy):
-            await browsing.revoke(context, "b" * 24, by="op")
+            await browsing.revoke_share_link(context, "b" * 24, by="op")
         wall.advance(browsing.LINK_SECONDS_MAX + 3_601)
-        await browsing.revoke(context, "b" * 24, by="op")
+        await browsing.revoke_share_link(context, "b" * 24, by="op")

@@ -55,15 +55,15 @@ async def test_token_acts_as_the_first_administrator_and_only_its_digest_is_kept
     assert matches_token_digest(word, row.digest)
     assert not matches_token_digest(word[:-1] + "!", row.digest)
     assert word.removeprefix(row.token) not in repr(row)
-    assert tokens.state_of(row, CLOCK.unix_ms()) == "active"
-    assert tokens.state_of(row, row.expires_unix_ms) == "expired"
+    assert tokens.get_token_state(row, CLOCK.unix_ms()) == "active"
+    assert tokens.get_token_state(row, row.expires_unix_ms) == "expired"
     assert await tokens.list_tokens(admin) == [row]
 
 
 async def test_revoked_token_is_still_shown(admin: Any) -> None:
     row, _ = await create(admin, role="auditor")
     revoked = await tokens.revoke_token(admin, row.token, by="operator/op")
-    assert tokens.state_of(revoked, CLOCK.unix_ms()) == "revoked"
+    assert tokens.get_token_state(revoked, CLOCK.unix_ms()) == "revoked"
     assert admin.meta.view.api_token(row.token) == revoked
     with pytest.raises(NotFound):
         await tokens.revoke_token(admin, "dwt_none", by="operator/op")

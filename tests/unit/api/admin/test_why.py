@@ -16,7 +16,7 @@ from dwd.blocks.healing.core.needs import BlockNeeds, Cause
 from dwd.cluster.sharding.core.decisions import DecisionRow
 from dwd.cluster.sharding.core.facts import Load, ShardFacts
 from dwd.cluster.sharding.core.keys import Median, Spread
-from dwd.cluster.sharding.core.rules import rules_of
+from dwd.cluster.sharding.core.rules import read_sharding_rules
 from dwd.meta.core.control.rows import Liveness, SettingRow
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from dwd.pb.admin.v1 import heal_pb2, settings_pb2
@@ -233,13 +233,13 @@ def test_shard_past_its_limit_says_why_it_is_not_split(
     facts: ShardFacts, settings: dict[str, str], spread: Spread, last: DecisionRow | None, words: list[str]
 ) -> None:
     median = Median(spread=spread, hottest=b"b\0k", hottest_share=0.9)
-    found: Reason = shard.explain_unsplit_shard(facts, rules_of(control_with(**settings)), median, last)
+    found: Reason = shard.explain_unsplit_shard(facts, read_sharding_rules(control_with(**settings)), median, last)
     for word in words:
         assert word in f"{found.waits_for} {found.next}", found
 
 
 def test_only_shards_past_their_limit_are_named() -> None:
     cool = replace(HOT, group=GroupId(4), load=Load(reads=1))
-    assert [one.next for one in shard.explain_hottest_shards([cool, HOT], rules_of(control_with()))] == [
+    assert [one.next for one in shard.explain_hottest_shards([cool, HOT], read_sharding_rules(control_with()))] == [
         "dwctl why shard/3"
     ]

@@ -9,13 +9,13 @@ from pathlib import Path
 
 from dwd.api.console.frame import Frame
 from dwd.api.console.pages.table import all_pages
-from dwd.api.console.rendering import HERE, folders
+from dwd.api.console.rendering import HERE, list_asset_directories
 
 VENDOR = HERE / "static" / "vendor"
 
 
 def files_in(name: str) -> dict[str, Path]:
-    paths = [path for folder in folders(name) for path in folder.glob("*")]
+    paths = [path for folder in list_asset_directories(name) for path in folder.glob("*")]
     assert len({path.name for path in paths}) == len(paths), "one file hides another"
     return {path.name: path for path in paths}
 

@@ -110,7 +110,7 @@ async def test_secret_is_sent_as_the_provider_asks_and_never_shown(provider: Sig
     provider.methods = ["client_secret_post"]
     await provider.sign_in()
     assert provider.credentials == ("a+b", None)
-    assert (await OidcClient(CLOCK, bool).begin_device(provider.through, "v"))["verification_uri"] == "there"
+    assert (await OidcClient(CLOCK, bool).begin_device_flow(provider.through, "v"))["verification_uri"] == "there"
     refusal = {"error": "invalid_client", "error_description": "a+b\nis old"}
     assert _describe_error(provider.through, refusal) == "invalid_client: *** is old"
 

@@ -38,13 +38,13 @@ from dwd.api.console.pages.lists import ROWS
 from dwd.api.console.rendering import Renderer
 from dwd.api.console.rpc.api import Api, Fields
 from dwd.api.plugins.access import PREFIX
-from dwd.api.plugins.registry import require_method
+from dwd.api.plugins.registry import require_may_call
 from dwd.base.errors import Corrupt, DwError, Unavailable
 from dwd.features.audit import pages
 from dwd.features.backup import pages as backups
 from dwd.features.compliance import pages as compliance
 from dwd.features.runbooks import pages as runbooks
-from dwd.features.runbooks.api.lint import known_verbs
+from dwd.features.runbooks.api.lint import list_jobs_and_methods
 from dwd.features.runbooks.library import shipped
 from dwd.meta.core.control.rows import Role
 from dwd.net.pki.peers import Peer, PeerKind
@@ -85,7 +85,7 @@ class Samples:
     answers: dict[str, Any] = field(default_factory=dict)
 
     async def look(self, peer: Peer, role: Role, method: str, fields: Fields) -> Any:
-        require_method(role, PREFIX + method)
+        require_may_call(role, PREFIX + method)
         answer = self.answers.get(method) or self.node().unary_unary(PREFIX + method)(None)
         if isinstance(answer, DwError):
             raise answer
@@ -96,7 +96,7 @@ class Samples:
 
 @pytest.fixture(scope="module")
 def renderer() -> Renderer:
-    known_verbs()  # imports the messages of every service
+    list_jobs_and_methods()  # imports the messages of every service
     return Renderer()
 
 

@@ -26,8 +26,8 @@ async def running() -> AsyncIterator[Rest]:
 async def test_probe_fails_with_its_reasons_when_a_check_does(
     running: Rest, wrong: dict[str, str], live: int, ready: int
 ) -> None:
-    running.health.add_live("loop", lambda: wrong.get("loop", ""))
-    running.health.add_ready("leader", lambda: wrong.get("leader", ""))
+    running.health.add_liveness_check("loop", lambda: wrong.get("loop", ""))
+    running.health.add_readiness_check("leader", lambda: wrong.get("leader", ""))
     for path, expected in (("/health/live", live), ("/health/ready", ready)):
         answer = await running.call("GET", path, token="")
         reasons = [] if expected == 200 else [f"{name}: {why}" for name, why in wrong.items()]

@@ -413,7 +413,7 @@ async def test_client_is_told_to_come_again_when_no_buffer_becomes_free_in_time(
         chunks = body_of(Pieces(b"a" * BLOCK_BYTES, 65_536), plan_of(BLOCK_BYTES), None, filling=filling, seconds=0.05)
         with pytest.raises(Busy):
             await anext(chunks.chunks())
-    assert (filling.used, filling.waiting) == (0, 0)
+    assert (filling.used, filling.waiter_count) == (0, 0)
 
 
 async def test_many_small_bodies_share_the_room_that_one_block_takes() -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from dwd.api.s3.core.cors import CorsRule, build_cors_headers, decode_rules, encode_rules, read_rules, rules_document
 from dwd.base.errors import InvalidArgument
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 from tests.support.fakes.gateway import Gateway, gateway
 
 RULES = (
@@ -18,7 +18,7 @@ RULES = (
 
 
 def test_rules_are_kept_and_shown_as_they_were_read() -> None:
-    assert finish(read_rules(rules_document(RULES))) == RULES
+    assert run_to_completion(read_rules(rules_document(RULES))) == RULES
     assert decode_rules(encode_rules(RULES)) == RULES
     assert decode_rules(b"") == ()
 
@@ -58,7 +58,7 @@ OPEN = "<AllowedOrigin>*</AllowedOrigin><AllowedMethod>GET</AllowedMethod>"
 )
 def test_rules_that_mean_nothing_are_refused(inside: str) -> None:
     with pytest.raises(InvalidArgument):
-        finish(read_rules(f"<CORSConfiguration>{inside}</CORSConfiguration>".encode()))
+        run_to_completion(read_rules(f"<CORSConfiguration>{inside}</CORSConfiguration>".encode()))
 
 
 CONFIGURATION = rules_document(RULES)

@@ -13,7 +13,7 @@ from dwd.api.s3.core.encryption import (
     reject_sse_headers,
 )
 from dwd.base.errors import InvalidArgument
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 from dwd.objects.core.encryption_options import (
     NO_OPTIONS,
 )
@@ -81,7 +81,7 @@ def test_answers_tell_who_holds_the_key() -> None:
 
 @pytest.mark.parametrize("encryption", [CLUSTER, named("payroll")])
 def test_a_buckets_encryption_is_told_as_it_was_set(encryption: Encryption) -> None:
-    assert finish(read_bucket_encryption(bucket_encryption_document(encryption, NO_OPTIONS))) == (
+    assert run_to_completion(read_bucket_encryption(bucket_encryption_document(encryption, NO_OPTIONS))) == (
         encryption,
         NO_OPTIONS,
     )
@@ -91,5 +91,5 @@ def test_a_buckets_encryption_is_told_as_it_was_set(encryption: Encryption) -> N
 def test_a_document_is_refused_when_it_has_not_one_rule(rules: str) -> None:
     document = f"<ServerSideEncryptionConfiguration>{rules}</ServerSideEncryptionConfiguration>"
     with pytest.raises(InvalidArgument) as caught:
-        finish(read_bucket_encryption(document.encode()))
+        run_to_completion(read_bucket_encryption(document.encode()))
     assert caught.value.code == "s3.malformed_xml"

@@ -10,7 +10,7 @@ import pytest
 
 from dwd.api.s3.core.lifecycle import lifecycle_document, read_lifecycle
 from dwd.base.errors import InvalidArgument
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 from dwd.meta.core.control.commands import CreateUser
 from dwd.objects.core.lifecycle_rules import Rules, SmallObjects, decode_rules, encode_rules
 from tests.support.fakes.gateway import Gateway, gateway
@@ -24,10 +24,12 @@ from tests.support.s3.lifecycle import ACTIONS, DAYS, FILTERS, configuration, ru
 )
 def test_rule_is_told_again_as_it_was_given(filter_: str, action: str) -> None:
     given = rule(action, filter_=filter_, status="Disabled")
-    kept = encode_rules(Rules(rules=finish(read_lifecycle(configuration(given))), small_objects=SmallObjects.STAY))
+    kept = encode_rules(
+        Rules(rules=run_to_completion(read_lifecycle(configuration(given))), small_objects=SmallObjects.STAY)
+    )
     found = decode_rules(kept)
     assert found.small_objects is SmallObjects.STAY
-    assert given.encode() in finish(lifecycle_document(found))
+    assert given.encode() in run_to_completion(lifecycle_document(found))
 
 
 def move(days: int, storage_class: str) -> str:
@@ -65,15 +67,15 @@ def move(days: int, storage_class: str) -> str:
 )
 def test_configuration_is_refused_as_aws_refuses_it(rules: tuple[str, ...], code: str) -> None:
     with pytest.raises(InvalidArgument) as refused:
-        finish(read_lifecycle(configuration(*rules)))
+        run_to_completion(read_lifecycle(configuration(*rules)))
     assert refused.value.code == code
 
 
 def test_rules_without_an_id_get_one_each() -> None:
     bare = rule().replace("<ID>r</ID>", "")
-    found = finish(read_lifecycle(configuration(bare, bare)))
+    found = run_to_completion(read_lifecycle(configuration(bare, bare)))
     assert len({one.id for one in found} - {""}) == 2
-    assert found == finish(read_lifecycle(configuration(bare, bare)))
+    assert found == run_to_completion(read_lifecycle(configuration(bare, bare)))
 
 
 @pytest.fixture

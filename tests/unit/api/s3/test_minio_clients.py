@@ -136,7 +136,7 @@ async def test_probes_follow_the_node_and_spare_a_bucket_named_minio() -> None:
         refusal = await call_unsigned(s3, "GET", "/minio/admin/v3/info", "User-Agent: madmin-go")
         assert "dwctl" in json.loads(refusal.body)["Message"]
         assert (await call_unsigned(s3, "HEAD", "/minio/health/cluster")).status == 200
-        s3.server.health.add_ready("failover", lambda: "failed over")
+        s3.server.health.add_readiness_check("failover", lambda: "failed over")
         s3.server.admission = lambda: Admission.CLOSED
         for probe, status in (("live", 200), ("ready", 503), ("cluster?maintenance=true", 501)):
             assert (await call_unsigned(s3, "GET", f"/minio/health/{probe}")).status == status

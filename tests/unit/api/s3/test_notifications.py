@@ -7,7 +7,7 @@ import pytest
 from dwd.api.s3.core.notifications import read_rules, rules_document
 from dwd.base.errors import InvalidArgument
 from dwd.base.notifications import Event, Rule, decode_rules, encode_rules
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 
 RULES = (
     Rule(
@@ -23,7 +23,7 @@ RULES = (
 
 
 def test_rules_are_kept_and_shown_as_they_were_read() -> None:
-    assert finish(read_rules(rules_document(RULES))) == RULES
+    assert run_to_completion(read_rules(rules_document(RULES))) == RULES
     assert decode_rules(encode_rules(RULES)) == RULES
     assert encode_rules(()) == b""
 
@@ -53,4 +53,4 @@ def test_rule_wants_events_and_names_alike() -> None:
 )
 def test_what_is_not_offered_is_refused(inside: str) -> None:
     with pytest.raises(InvalidArgument):
-        finish(read_rules(f"<NotificationConfiguration>{inside}</NotificationConfiguration>".encode()))
+        run_to_completion(read_rules(f"<NotificationConfiguration>{inside}</NotificationConfiguration>".encode()))

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dwd.api.s3.core.batch_delete import Outcome, read_batch, render_delete_result
+from dwd.api.s3.core.batch_delete import Outcome, parse_delete_batch, render_delete_result
 from dwd.api.s3.core.conditions import ReadResult, parse_write_condition, read_conditions
 from dwd.api.s3.core.copy_source import read_copy_source, replaces_metadata
 from dwd.api.s3.core.documents import decode_token, encode_token
@@ -25,12 +25,12 @@ from dwd.api.s3.core.uploads import (
     read_uploads_query,
     uploads_document,
 )
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 from dwd.objects.core.names import BUCKET_NAME, KEY, NEW_BUCKET_NAME, NEW_KEY
 from dwd.objects.core.ranges import RangeRequest
 from dwd.objects.s3protocol.dates import format_sigv4_date, http_date, iso_date, parse_http_date, parse_sigv4_date
 from dwd.objects.s3protocol.encoding import encode
-from dwd.objects.s3protocol.xml_read import SLICE_BYTES, parse_document, text_of
+from dwd.objects.s3protocol.xml_read import SLICE_BYTES, find_child_text, parse_document
 from dwd.objects.s3protocol.xml_write import CHARACTERS_A_PIECE, escape
 from dwd.objects.values import (
     ANY_POLICY,
@@ -320,7 +320,7 @@ def test_a_document_type_is_refused_when_it_hides_in_another_encoding(encoding: 
     data = text.encode(encoding)
     if encoding == "utf-7":
         data = text.replace("<!", "+ADwAIQ-").encode()
-    assert code_of(read, read_batch, data) == "s3.malformed_xml"
+    assert code_of(read, parse_delete_batch, data) == "s3.malformed_xml"
 
 
 @pytest.mark.parametrize(
@@ -342,13 +342,13 @@ def test_a_document_type_is_refused_when_it_hides_in_another_encoding(encoding: 
     ],
 )
 def test_batch_is_malformed_when_it_is_not_what_s3_defines(data: bytes) -> None:
-    assert code_of(read, read_batch, data) == "s3.malformed_xml"
+    assert code_of(read, parse_delete_batch, data) == "s3.malformed_xml"
 
 
 @pytest.mark.parametrize("namespace", [b"", XMLNS])
 def test_batch_is_read_when_with_or_without_namespace(namespace: bytes) -> None:
     batch = read(
-        read_batch,
+        parse_delete_batch,
         b"<Delete" + namespace + b"><Quiet>true</Quiet><Object><Key>a &amp; b</Key></Object>"
         b'<Object><Key>c</Key><ETag>"e"</ETag></Object></Delete>',
     )
@@ -392,8 +392,8 @@ def test_document_is_read_in_slices_wherever_they_cut(pieces: int) -> None:
     listed = "".join(f"<Object><Key>{escape(key)}</Key></Object>" for key in keys)
     data = f"<?xml version='1.0'?><Delete>{listed}</Delete>".encode()
     assert sum(1 for _ in parse_document(data, "Delete")) == (len(data) - 1) // SLICE_BYTES
-    tree = finish(parse_document(data, "Delete"))
-    assert [text_of(one, "Key") for one in tree.children] == keys
+    tree = run_to_completion(parse_document(data, "Delete"))
+    assert [find_child_text(one, "Key") for one in tree.children] == keys
 
 
 def test_answers_are_written_in_pieces() -> None:

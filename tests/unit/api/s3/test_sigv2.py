@@ -13,7 +13,7 @@ import pytest
 from botocore.config import Config
 
 from dwd.api.s3.core.head import RequestHead, bucket_of_host, parse_head
-from dwd.api.s3.core.sigv2 import is_query_signed, query_string_to_sign, read_query_claim, verify_query
+from dwd.api.s3.core.sigv2 import is_presigned_v2, query_string_to_sign, read_query_claim, verify_presigned_v2
 from dwd.base.errors import DwError
 from dwd.node.config.settings import Settings
 from dwd.node.serving.gateway_options import gateway_options
@@ -49,8 +49,8 @@ def presigned(operation: str, **parameters: object) -> RequestHead:
     ],
 )
 def test_url_is_accepted_when_boto3_made_it(head: RequestHead) -> None:
-    assert is_query_signed(head)
-    verify_query(head, read_query_claim(head, now_seconds=0), SECRET_KEY)
+    assert is_presigned_v2(head)
+    verify_presigned_v2(head, read_query_claim(head, now_seconds=0), SECRET_KEY)
 
 
 BUCKET_OPERATIONS = [
@@ -76,7 +76,7 @@ def test_url_of_a_bucket_is_accepted_with_its_last_slash_or_without(
     for path in {parts.path, parts.path.rstrip("/") or "/", parts.path.rstrip("/") + "/"}:
         head = parse_head(method, f"{path}?{parts.query}", {"host": parts.netloc}, ("store.example",))
         assert (head.bucket, head.key) == ("bkt", "")
-        verify_query(head, read_query_claim(head, now_seconds=0), SECRET_KEY, host_bucket=in_host)
+        verify_presigned_v2(head, read_query_claim(head, now_seconds=0), SECRET_KEY, host_bucket=in_host)
 
 
 @pytest.mark.parametrize(
@@ -88,10 +88,10 @@ def test_url_is_refused_when_a_slash_makes_it_another_thing(signed: str, sent: s
     query = f"?AWSAccessKeyId=AKID&Expires=9&Signature={signature}"
     good, other = (parse_head("GET", path + query, {}) for path in (signed, sent))
     claim = read_query_claim(good, now_seconds=0)
-    verify_query(good, claim, SECRET_KEY)
+    verify_presigned_v2(good, claim, SECRET_KEY)
     assert (good.bucket, good.key) != (other.bucket, other.key)
     with pytest.raises(DwError, match="does not match"):
-        verify_query(other, claim, SECRET_KEY)
+        verify_presigned_v2(other, claim, SECRET_KEY)
 
 
 def test_url_is_refused_when_changed_expired_or_signed_by_another() -> None:
@@ -105,9 +105,9 @@ def test_url_is_refused_when_changed_expired_or_signed_by_another() -> None:
     ]
     for other in changed:
         with pytest.raises(DwError, match="does not match"):
-            verify_query(other, claim, SECRET_KEY)
+            verify_presigned_v2(other, claim, SECRET_KEY)
     with pytest.raises(DwError, match="does not match"):
-        verify_query(head, claim, "other")
+        verify_presigned_v2(head, claim, "other")
     with pytest.raises(DwError, match="expired"):
         read_query_claim(head, now_seconds=int(claim.expires) + 1)
 

@@ -241,7 +241,7 @@ def test_a_request_is_signed_when_it_says_so_anywhere() -> None:
 def test_signature_is_the_hmac_of_the_standard_library(size: int) -> None:
     key = bytes(range(size))
     for text in ("", "text", "ü" * 100):
-        assert signing.signature(key, text) == hmac.digest(key, text.encode(), "sha256").hex()
+        assert signing.compute_signature(key, text) == hmac.digest(key, text.encode(), "sha256").hex()
 
 
 @pytest.mark.parametrize("keep", ["", "/"])

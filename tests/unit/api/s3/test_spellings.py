@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from dwd.api.s3.core.batch_delete import read_batch
+from dwd.api.s3.core.batch_delete import parse_delete_batch
 from dwd.api.s3.core.chunked import ChunkedDecoder
 from dwd.api.s3.core.copy_source import read_copy_source
 from dwd.api.s3.core.forms import FormReader
@@ -46,7 +46,7 @@ def spellings(marked: str) -> Iterator[bytes]:
 @pytest.mark.parametrize(
     ("reader", "marked"),
     [
-        (read_batch, DELETE),
+        (parse_delete_batch, DELETE),
         (read_completion, PART),
         (read_hold, "<LegalHold><Status>~ON~</Status></LegalHold>"),
         (read_versioning, "<VersioningConfiguration><Status>~Enabled~</Status></VersioningConfiguration>"),
@@ -79,7 +79,7 @@ def test_document_is_the_same_when_spelled_otherwise(reader: Callable[[bytes], W
 
 def test_key_is_kept_when_it_has_spaces_and_markup() -> None:
     data = DELETE.replace("ä", "<![CDATA[<!DOCTYPE &]]>").encode()
-    assert read(read_batch, data).items[0].key == " <!DOCTYPE & "
+    assert read(parse_delete_batch, data).items[0].key == " <!DOCTYPE & "
 
 
 def test_document_is_refused_when_comments_hide_a_doctype_or_a_long_text() -> None:
@@ -92,7 +92,7 @@ def test_document_is_refused_when_comments_hide_a_doctype_or_a_long_text() -> No
         "<?xml version='1.0'><!DOCTYPE Delete [<!ENTITY e '?><a/>'>]>" + DELETE,
         ("<!DOCTYPE Delete>" + DELETE.replace("ä", "a")).encode("utf-16-le").decode(),
     ):
-        assert code_of(read, read_batch, text.encode()) == "s3.malformed_xml"
+        assert code_of(read, parse_delete_batch, text.encode()) == "s3.malformed_xml"
 
 
 def test_empty_checksum_elements_of_a_part_are_ignored() -> None:

@@ -10,7 +10,7 @@ import pytest
 
 from dwd.api.s3.core.object_lock import read_retention, retention_document
 from dwd.base.versions import Lock
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 from dwd.meta.core.control.commands import CreateUser
 from tests.support.fakes.gateway import Answer, Gateway, gateway
 from tests.support.fakes.meta_nodes import soon
@@ -145,4 +145,4 @@ async def test_lock_that_cannot_be_is_refused(s3: Gateway, target: str, body: by
 
 
 def test_no_retention_is_written_as_it_is_read() -> None:
-    assert finish(read_retention(retention_document(Lock()))) == Lock()
+    assert run_to_completion(read_retention(retention_document(Lock()))) == Lock()

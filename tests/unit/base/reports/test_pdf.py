@@ -14,13 +14,13 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from pypdf import PdfReader
 
 from dwd.base.errors import Corrupt
-from dwd.base.formats.signed_reports import signature_of, with_signature
+from dwd.base.formats.signed_reports import extract_signature, sign_report_body
 from dwd.base.reports.pdf.bidi import compute_bidi_levels, in_visual_order
 from dwd.base.reports.pdf.fonts import SystemFonts
 from dwd.base.reports.pdf.typesetting import CODE_POINT_FONT, typeset_lines, width_of
 from dwd.base.reports.pdf_form import as_pdf
 from dwd.base.reports.sheet import Section, Sheet
-from dwd.base.signatures import is_signed
+from dwd.base.signatures import is_valid_signature
 
 KEY = Ed25519PrivateKey.from_private_bytes(bytes(32))
 WORDS = ("Łódź", "Ελληνικά", "Отчёт", "東京ひらがな", "한국어", "क्षत्रिय", "தமிழ்", "น้ำที่", "تقرير", "שלום")
@@ -44,7 +44,7 @@ def unsigned(*texts: str, summary: str = "") -> bytes:
 
 
 def signed(*texts: str) -> bytes:
-    return with_signature(unsigned(*texts), "pdf", KEY.sign)
+    return sign_report_body(unsigned(*texts), "pdf", KEY.sign)
 
 
 def text_of(content: bytes) -> str:
@@ -53,7 +53,7 @@ def text_of(content: bytes) -> str:
 
 def verifies(content: bytes) -> bool:
     with suppress(Corrupt):
-        return is_signed(KEY.public_key().public_bytes_raw(), *signature_of(content))
+        return is_valid_signature(KEY.public_key().public_bytes_raw(), *extract_signature(content))
     return False
 
 

@@ -63,12 +63,12 @@ def test_declaration_is_refused_when_a_default_is_out_of_bounds() -> None:
 
 def test_each_level_overrides_the_one_before() -> None:
     texts: dict[str, str] = {}
-    found = [LOW.of(Texts(texts), node=N1)]
+    found = [LOW.effective_value(Texts(texts), node=N1)]
     for key, text in ((TIER.name, "enterprise"), (LOW.name, "12"), (OWN, "13"), (OWN, "unreadable")):
         texts[key] = text
-        found.append(LOW.of(Texts(texts), node=N1))
+        found.append(LOW.effective_value(Texts(texts), node=N1))
     assert found == [10, 11, 12, 13, 12]
-    assert LOW.of(Texts({OWN: "13"})) == LOW.of(Texts({OWN: "13"}), node=NodeId(2)) == 10
+    assert LOW.effective_value(Texts({OWN: "13"})) == LOW.effective_value(Texts({OWN: "13"}), node=NodeId(2)) == 10
 
 
 @pytest.mark.parametrize(

@@ -13,9 +13,9 @@ from dwd.base.validation.fields import (
     NumberField,
     Refusal,
     TextField,
-    declare,
     get_declared_field,
     list_declared_fields,
+    register_field,
 )
 from dwd.base.validation.rules import NO_CONTROLS, ONE_LINE, UTF8, byte_length_rule, length_rule
 from dwd.node.config.fields import declare_settings
@@ -87,15 +87,15 @@ def test_controls_and_broken_unicode_are_told_apart() -> None:
 
 def test_declared_fields_are_found_by_name_and_the_nearest_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(fields, "_declared", {})
-    declare(COLOUR)
-    declare(COLOUR)
+    register_field(COLOUR)
+    register_field(COLOUR)
     assert list_declared_fields() == (COLOUR,)
     assert get_declared_field("test.colour") is COLOUR
     with pytest.raises(NotFound) as caught:
         get_declared_field("test.color")
     assert caught.value.hint == "did you mean test.colour?"
     with pytest.raises(InvariantViolation):
-        declare(TextField(name="test.colour", about="Another.", rules=()))
+        register_field(TextField(name="test.colour", about="Another.", rules=()))
 
 
 def test_every_declared_field_says_what_it_is_and_accepts() -> None:

@@ -12,13 +12,13 @@ from hypothesis import strategies as st
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.validation.json_read import read_json
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 
 BYTES_MAX = 1024**2
 
 
 def read(data: bytes, **limits: int) -> Any:
-    return finish(read_json(data, **{"bytes_max": BYTES_MAX, **limits}))
+    return run_to_completion(read_json(data, **{"bytes_max": BYTES_MAX, **limits}))
 
 
 def rule_of(data: bytes, **limits: int) -> str:

@@ -15,19 +15,19 @@ import pytest
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.validation.json_schema.schema import Schema, read_schema
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 
 SUITE = os.environ.get("JSON_SCHEMA_SUITE", "")
 
 
 def schema(document: Any) -> Schema:
-    return finish(read_schema(document))
+    return run_to_completion(read_schema(document))
 
 
 def broken(document: Any, value: Any) -> tuple[str, str]:
     """(keyword, place) of what does not fit; empty for what does."""
     try:
-        finish(schema(document).check(value))
+        run_to_completion(schema(document).check(value))
     except InvalidArgument as error:
         return str(error.fields.get("keyword", error.code)), str(error.fields.get("place", ""))
     return "", ""
@@ -171,7 +171,7 @@ def test_standards_own_suite_agrees_in_all_that_is_offered() -> None:
             for case in group["tests"]:
                 judged += 1
                 try:
-                    finish(made.check(case["data"]))
+                    run_to_completion(made.check(case["data"]))
                     fits = True
                 except InvalidArgument:
                     fits = False

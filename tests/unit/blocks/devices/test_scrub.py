@@ -19,7 +19,7 @@ from dwd.base.settings.proposal import Texts
 from dwd.base.units import DAY_MS
 from dwd.blocks.codec import encode
 from dwd.blocks.devices.bad_fragments import BadFragments
-from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS, Pass, ScrubState, rate_of
+from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS, Pass, ScrubState, compute_scrub_rate
 from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.device_facts import DeviceState
 from dwd.blocks.devices.scrub_worker import ScrubWorker
@@ -29,7 +29,7 @@ from dwd.blocks.devices.volumes.index import IndexDamaged
 from dwd.blocks.healing.bad_fragment_worker import BadFragmentWorker
 from dwd.blocks.healing.sample import find_mismatched_fragments
 from dwd.blocks.placement.core.profiles import parse_profile
-from dwd.blocks.reader import locations
+from dwd.blocks.reader import locate_fragments
 from dwd.blocks.reports import Reports
 from dwd.meta.core.shard.queries import BlockPageAnswer, FindBlocks
 from dwd.meta.core.shard.rows import OwnedBlock
@@ -139,7 +139,7 @@ def test_a_pass_ends_in_time_at_the_rate_it_is_given_also_when_the_node_was_away
         if away and at == away[0]:
             at = away[1]
         current = Pass(number=1, began_ms=1, total_bytes=total, done_bytes=done)
-        done += int(rate_of(current, 1 + at * quarter_ms, 7.0) * quarter_ms / 1000) + 1
+        done += int(compute_scrub_rate(current, 1 + at * quarter_ms, 7.0) * quarter_ms / 1000) + 1
         at += 1
         assert at <= ends, "it takes longer than it may"
     assert at == ends, "it hurries for no reason"
@@ -171,7 +171,7 @@ def test_a_pass_is_due_a_period_after_the_last_began_and_where_something_is_held
     ],
 )
 def test_the_period_is_what_was_set_else_what_the_tier_calls_for(setting: str, tier: Tier, days: float) -> None:
-    assert PERIOD_DAYS.of(Texts({PERIOD_DAYS.name: setting, TIER.name: tier_name(tier)})) == days
+    assert PERIOD_DAYS.effective_value(Texts({PERIOD_DAYS.name: setting, TIER.name: tier_name(tier)})) == days
 
 
 class Rows:
@@ -197,7 +197,7 @@ async def test_bad_fragments_are_named_by_their_rows_and_those_of_nobody_deleted
 
         block = await put(cluster, os.urandom(400_000))
         store = cluster.stores[NodeId(1)]
-        index, holder = next(iter(locations(store.reader.topology, block).items()))
+        index, holder = next(iter(locate_fragments(store.reader.topology, block).items()))
         device = cluster.device(holder)
         stray = FragmentKey(BlockId(bytes(16)), 0)
         await device.put([fragment(device, 0)])

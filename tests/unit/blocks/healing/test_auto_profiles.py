@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from dwd.base.blocks import Owner, placement_of
+from dwd.base.blocks import Owner, get_placement_bits
 from dwd.base.policy import Policy
 from dwd.blocks.healing.auto_profiles import AutoProfiles
 from dwd.blocks.healing.converter import Converter
@@ -20,7 +20,7 @@ from dwd.blocks.healing.repair import DEAD_AFTER_MS, Repairer
 from dwd.blocks.healing.repair_log import RepairLog
 from dwd.blocks.healing.repair_worker import RepairWorker
 from dwd.blocks.healing.walker import Walker
-from dwd.blocks.reader import locations
+from dwd.blocks.reader import locate_fragments
 from dwd.meta.core.control.rows import NodeStanding
 from dwd.meta.core.shard.queries import Holding, HoldingsAnswer
 from dwd.runtime.passes import Passes
@@ -146,7 +146,7 @@ async def test_nothing_waits_when_the_profile_is_explicit(site, profile, named):
 
 @pytest.mark.parametrize("obstacle", ["down", "dead but unnoticed", "nearly full"])
 async def test_block_stays_as_it_is_while_a_device_cannot_take_its_fragment(site, obstacle):
-    holders = locations(site.topology, await site.put("none")).values()
+    holders = locate_fragments(site.topology, await site.put("none")).values()
     other = next(view for view in site.topology.devices().values() if view.node != 1 and view.device not in holders)
     if obstacle == "nearly full":
         site.nearly_full.add(other.device)
@@ -217,7 +217,7 @@ async def test_only_blocks_that_do_not_fit_are_converted_during_an_upgrade_or_wh
 
 async def test_conversion_resumes_after_it_was_turned_off_during_a_pass(site, monkeypatch):
     monkeypatch.setattr("dwd.blocks.healing.walker.PAGE", 1)
-    rows = sorted([await site.put("none"), await site.put("none")], key=lambda row: placement_of(row.block))
+    rows = sorted([await site.put("none"), await site.put("none")], key=lambda row: get_placement_bits(row.block))
     site.shard.rows[rows[0].block] = replace(rows[0], profile="rs-2-2")
     await site.walker.work()
     site.settings["blocks.auto_convert"] = "off"

@@ -22,7 +22,7 @@ from dwd.blocks.healing.recount import FragmentState
 from dwd.blocks.healing.repair import DEAD_AFTER_MS, Outcome
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.topology import DeviceHealth
-from dwd.blocks.reader import locations
+from dwd.blocks.reader import locate_fragments
 from dwd.blocks.store import estimate_block_memory
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.runtime.budget import ByteBudget
@@ -257,7 +257,7 @@ async def test_blocks_are_stored_in_fewer_fragments_when_the_layout_has_become_t
         await heal.heal()
         (row,) = heal.catalogue.rows.values()
         assert (row.profile, row.wanted, row.needs_repair) == ("rs-3-2", "rs-4-2", False)
-        places = locations(NodeTopology(cluster.topology, NODE), row)
+        places = locate_fragments(NodeTopology(cluster.topology, NODE), row)
         assert len(set(places.values())) == 5
         assert gone not in places.values()
         assert await heal.get(row) == BIG
@@ -353,7 +353,7 @@ async def test_background_work_stays_within_its_bytes_when_repair_scrub_and_veri
             _ = group.create_task(scrub.work())
         assert one < memory.peak <= 2 * one, "more blocks were repaired at once than there is room for"
         assert all(0 < budget.peak <= budget.limit or node == 7 for node, budget in held.items())
-        assert not any(budget.used or budget.waiting for budget in (memory, *held.values()))
+        assert not any(budget.used or budget.waiter_count for budget in (memory, *held.values()))
 
 
 @pytest.mark.parametrize(("profile", "is_rebuilt"), [("rs-4-1", True), ("rs-3-2", False)])
@@ -364,11 +364,15 @@ async def test_maintenance_holds_back_a_rebuild_unless_the_block_is_exposed(
         heal, now_ms = Heal(cluster), cluster.clock.unix_ms()
         block = await heal.put(profile=profile)
         away = next(
-            one for one in locations(heal.walker._topology, block).values() if one not in cluster.devices_of(NODE)
+            one
+            for one in locate_fragments(heal.walker._topology, block).values()
+            if one not in cluster.devices_of(NODE)
         )
         cluster.kill(cluster.topology.views[away].node)
         cluster.topology.set_health(away, DeviceHealth.DOWN, since_ms=now_ms - 2 * DEAD_AFTER_MS)
         cluster.topology._change(away, spared_until_ms=now_ms + 3_600_000)
         await heal.heal()
-        assert (away not in locations(heal.walker._topology, heal.catalogue.rows[block.block]).values()) is is_rebuilt
+        assert (
+            away not in locate_fragments(heal.walker._topology, heal.catalogue.rows[block.block]).values()
+        ) is is_rebuilt
         assert await heal.get(block) == BIG

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from dwd.base.blocks import Handoff, Owner, StoredBlock, placement_of
-from dwd.base.ids import BlockId, DeviceId, GroupId, LayoutEpoch, NodeId, stamp_of
+from dwd.base.blocks import Handoff, Owner, StoredBlock, get_placement_bits
+from dwd.base.ids import BlockId, DeviceId, GroupId, LayoutEpoch, NodeId, stamp_from_unix_ms
 from dwd.base.policy import Policy
 from dwd.blocks.healing import drain_progress
 from dwd.blocks.healing.drain_progress import Remaining, count_remaining_blocks
@@ -20,7 +20,7 @@ from dwd.blocks.healing.recount import Recount
 from dwd.blocks.placement.core.layout import LayoutDevice
 from dwd.blocks.placement.core.placement import plan_layout
 from dwd.blocks.placement.core.profiles import parse_scheme
-from dwd.blocks.reader import locations
+from dwd.blocks.reader import locate_fragments
 from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.shard.commands import AdvanceBlocks, PutObject
 from dwd.meta.core.shard.queries import GetCounts
@@ -61,7 +61,7 @@ def rows(count: int) -> list[StoredBlock]:
     random, made = Random(5), []
     for number in range(count):
         stored = StoredBlock(
-            block=BlockId(stamp_of(EPOCH_MS).to_bytes(8) + random.randbytes(6) + number.to_bytes(2)),
+            block=BlockId(stamp_from_unix_ms(EPOCH_MS).to_bytes(8) + random.randbytes(6) + number.to_bytes(2)),
             profile=random.choice(SCHEMES),
             length=random.randrange(1, 1 << 20),
             crc32c=1,
@@ -78,7 +78,7 @@ def rows(count: int) -> list[StoredBlock]:
 def by_hand(topology: NodeTopology, stored: list[StoredBlock], devices: set[DeviceId]) -> Remaining:
     found = Remaining()
     for row in stored:
-        here = sum(device in devices for device in locations(topology, row).values())
+        here = sum(device in devices for device in locate_fragments(topology, row).values())
         if here:
             scheme = parse_scheme(row.profile)
             found = found.plus(1, here * scheme.fragment_length(row.length))
@@ -131,8 +131,8 @@ def shard_with(directory, stored):
 async def test_rebuild_check_agrees_with_a_look_at_every_row(tmp_path, topology, degraded):
     stored = [row for row in rows(40) if row.needs_repair == degraded and row.profile in {"none", "replica-3"}][:3]
     shard, devices, verdicts = shard_with(tmp_path, stored), set(range(1, 7)), set()
-    places = [set(locations(topology, row).values()) for row in stored]
-    homes = [locations(topology, replace(row, missing=())).values() for row in stored]
+    places = [set(locate_fragments(topology, row).values()) for row in stored]
+    homes = [locate_fragments(topology, replace(row, missing=())).values() for row in stored]
     for absent, *down in (*combinations(devices, 1), *combinations(devices, 3)):
         usable = devices - {absent, *down}
         check = RebuildCheck(shards=OneShard(shard), topology=topology, absent={absent}, usable=usable, deadline=0)
@@ -162,12 +162,14 @@ async def test_large_cluster_is_sampled_but_never_reported_empty_by_mistake(
     tmp_path: Path, topology: NodeTopology, monkeypatch: pytest.MonkeyPatch, sample_is_empty: bool
 ) -> None:
     shard, devices = Group(tmp_path), {DeviceId(1)}
-    stored = [row for row in rows(70) if not row.needs_repair and (placement_of(row.block) % 5 or not sample_is_empty)]
+    stored = [
+        row for row in rows(70) if not row.needs_repair and (get_placement_bits(row.block) % 5 or not sample_is_empty)
+    ]
     size = sum(row.length for row in stored)
     shard.send(PutObject(bucket="b", key="k", bucket_epoch=1, size=size, etag="e", blocks=tuple(stored)))
     monkeypatch.setattr(drain_progress, "SAMPLE_ROWS", len(stored) // 5)
     exact = by_hand(topology, stored, devices).blocks
-    estimate = 5 * by_hand(topology, [row for row in stored if not placement_of(row.block) % 5], devices).blocks
+    estimate = 5 * by_hand(topology, [row for row in stored if not get_placement_bits(row.block) % 5], devices).blocks
     assert estimate != exact
     remaining = await count_remaining_blocks(OneShard(shard), topology, devices, deadline=1e9)
     assert remaining.blocks == (exact if sample_is_empty else estimate)
@@ -175,7 +177,7 @@ async def test_large_cluster_is_sampled_but_never_reported_empty_by_mistake(
 
 async def test_device_is_needed_when_its_fragment_of_an_unreadable_block_is_marked_missing(tmp_path, topology):
     row = replace(rows(2)[1], profile="none")
-    shard, home = shard_with(tmp_path, [replace(row, missing=(0,))]), locations(topology, row)[0]
+    shard, home = shard_with(tmp_path, [replace(row, missing=(0,))]), locate_fragments(topology, row)[0]
     for device in range(1, 6):
         check = RebuildCheck(shards=OneShard(shard), topology=topology, absent={device}, usable=set(), deadline=0)
         assert await check.can_rebuild_all() == (device != home)

@@ -20,7 +20,7 @@ from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.devices.volumes.recovery import volume_paths
 from dwd.blocks.healing.orphans import OrphanOptions, OrphanWorker
 from dwd.blocks.placement.topology import DeviceHealth
-from dwd.blocks.reader import locations
+from dwd.blocks.reader import locate_fragments
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.passes import PassDirectory, Passes
 from dwd.runtime.worker import Progress
@@ -110,7 +110,7 @@ async def test_block_being_written_stays_when_only_this_clock_jumps(site: Site) 
 @pytest.mark.parametrize("accident", ["", "marked missing", "device lost", "silently gone", "written again"])
 async def test_stray_goes_only_when_its_block_is_whole(site: Site, accident: str) -> None:
     block = await site.write("replica-2")
-    home, other = locations(site.topology, block).values()
+    home, other = locate_fragments(site.topology, block).values()
     (spare,) = set(site.topology.devices()) - {home, other}
     await site.copy(FragmentKey(block.block, 0), home, spare)
     missing = (1,) if accident == "marked missing" else ()

@@ -10,7 +10,7 @@ from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.healing.presence import AGAIN_SECONDS
 from dwd.blocks.healing.walker import Walker
 from dwd.blocks.placement.topology import DeviceHealth
-from dwd.blocks.reader import locations
+from dwd.blocks.reader import locate_fragments
 from dwd.runtime.clock import SystemClock
 from tests.support.blocks.healing import BIG, NODE, Heal
 from tests.support.fakes.memory_blocks import MemoryCluster, NodeTopology
@@ -35,7 +35,7 @@ def presence(heal: Heal, clock: LaterClock | None = None) -> Walker:
 
 async def lose(cluster: MemoryCluster, block: StoredBlock) -> tuple[int, DeviceId]:
     """Take a fragment away behind everybody's back: its index and device."""
-    places = locations(NodeTopology(cluster.topology, NODE), block)
+    places = locate_fragments(NodeTopology(cluster.topology, NODE), block)
     index, device = next((i, d) for i, d in places.items() if cluster.topology.views[d].node != NODE)
     await cluster.device(device).delete([FragmentKey(block.block, index)])
     return index, device

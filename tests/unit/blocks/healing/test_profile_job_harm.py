@@ -9,7 +9,7 @@ import pytest
 from dwd.base.blocks import StoredBlock
 from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt
-from dwd.base.ids import CONTROL_GROUP, BlockId, DeviceId, GroupId, LayoutEpoch, NodeId, stamp_of
+from dwd.base.ids import CONTROL_GROUP, BlockId, DeviceId, GroupId, LayoutEpoch, NodeId, stamp_from_unix_ms
 from dwd.base.policy import Policy
 from dwd.blocks.healing.profile_job import ProfileKind
 from dwd.blocks.placement.core.profiles import Profile, parse_profile
@@ -57,7 +57,7 @@ class Shelf:
 
 
 def stored(cluster: JobCluster, data: bytes, scheme: str) -> StoredBlock:
-    block = BlockId(stamp_of(cluster.clock.unix_ms()).to_bytes(8) + cluster.rng.token_bytes(8))
+    block = BlockId(stamp_from_unix_ms(cluster.clock.unix_ms()).to_bytes(8) + cluster.rng.token_bytes(8))
     shelf: dict[BlockId, bytes] = cluster.__dict__.setdefault("shelf", {})
     shelf[block] = data
     return StoredBlock(block=block, profile=scheme, length=len(data), crc32c=crc32c(data), layout_epoch=LayoutEpoch(1))

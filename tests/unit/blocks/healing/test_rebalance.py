@@ -18,7 +18,7 @@ from dwd.blocks.healing.core.needs import Cause, Urgency
 from dwd.blocks.healing.orphans import OrphanOptions, OrphanWorker
 from dwd.blocks.healing.repair_log import RepairFilter, RepairState
 from dwd.blocks.placement.topology import DeviceHealth
-from dwd.blocks.reader import locations
+from dwd.blocks.reader import locate_fragments
 from dwd.runtime.worker import Progress
 from tests.support.blocks.healing import BIG, NODE, Heal, LaterClock
 from tests.support.fakes.memory_blocks import MemoryCluster, NodeTopology
@@ -123,7 +123,7 @@ async def test_the_most_exposed_blocks_are_first_when_much_is_to_be_done(tmp_pat
         blocks = [await heal.put() for _ in range(10)]
         await heal.heal()
         exposed = blocks[7]
-        held = locations(NodeTopology(cluster.topology, NODE), exposed)
+        held = locate_fragments(NodeTopology(cluster.topology, NODE), exposed)
         for index in (0, 1):
             await cluster.device(held[index]).delete([FragmentKey(exposed.block, index)])
         row = heal.catalogue.rows[exposed.block]
@@ -194,7 +194,7 @@ async def test_no_stray_is_relied_on_when_a_node_returns_late(tmp_path: Path) ->
         named = {
             FragmentKey(row.block, index)
             for row in heal.catalogue.rows.values()
-            for index, place in locations(NodeTopology(cluster.topology, NODE), row).items()
+            for index, place in locate_fragments(NodeTopology(cluster.topology, NODE), row).items()
             if place == home
         }
         assert named == {stray.key for stray in strays}

@@ -16,7 +16,7 @@ from dwd.base.policy import Policy
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.healing.reencode import Reencoder, ReencodeResult
 from dwd.blocks.placement.core.profiles import parse_scheme
-from dwd.blocks.reader import locations
+from dwd.blocks.reader import locate_fragments
 from dwd.blocks.store import ErasureBlockStore
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.jobs.kinds import LeaseLost
@@ -71,7 +71,7 @@ async def test_blocks_survive_as_much_in_fewer_fragments_when_devices_are_down(
             cluster.kill(NodeId(node))
         row = await write(cluster, data, replace(FALL_BACK, allow_fallback=allow_fallback))
         assert (row.profile, row.wanted, len(row.missing)) == (scheme, wanted, missing)
-        places = list(locations(store(cluster).reader.topology, row).values())
+        places = list(locate_fragments(store(cluster).reader.topology, row).values())
         assert len(set(places)) == len(places) == parse_scheme(scheme).fragments - missing
         assert await read(cluster, row) == data
         assert row.lacks_target_redundancy == bool(wanted or row.handoffs or missing)
@@ -189,4 +189,4 @@ async def test_packing_and_length_stay_with_the_bytes_when_they_are_stored_anew(
         (new,) = catalogue.rows.values()
         same = replace(row, block=new.block, profile="rs-2-1", wanted="", layout_epoch=new.layout_epoch)
         assert new == same
-        assert set(locations(store(cluster).reader.topology, new)) == {0, 1, 2}
+        assert set(locate_fragments(store(cluster).reader.topology, new)) == {0, 1, 2}

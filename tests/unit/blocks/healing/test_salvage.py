@@ -12,7 +12,7 @@ from dwd.blocks.devices.fragments import Purpose
 from dwd.blocks.healing.presence import Presence
 from dwd.blocks.healing.recount import Recount
 from dwd.blocks.healing.salvage import Salvager
-from dwd.blocks.reader import locations
+from dwd.blocks.reader import locate_fragments
 from dwd.meta.core.shard.rows import OwnedBlock
 from tests.support.fakes.memory_blocks import MemoryCluster, NodeTopology
 from tests.support.fakes.memory_catalogue import MemoryCatalogue
@@ -37,7 +37,7 @@ async def site(tmp_path):
             await presence.check(GroupId(1), [OwnedBlock(stored=row, bucket="b", key="k")], {})
             return catalogue.rows[row.block]
 
-        holders = [cluster.topology.views[device].node for device in locations(topology, written).values()]
+        holders = [cluster.topology.views[device].node for device in locate_fragments(topology, written).values()]
         yield SimpleNamespace(cluster=cluster, written=written, check=check, holders=holders)
 
 

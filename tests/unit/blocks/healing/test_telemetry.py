@@ -10,7 +10,7 @@ from tests.support.fakes.manual_clock import ManualClock
 
 def test_progress_counts_from_the_most_that_was_left_of_each_rebuild_and_not_moves() -> None:
     counting = WalkCounts(todo={Urgency.MOVE: Amount(5, 5_000)})
-    unwatch = telemetry.watch_healing(lambda: counting, int, ManualClock())
+    unwatch = telemetry.register_healing_gauges(lambda: counting, int, ManualClock())
     progress, seen = telemetry._PROGRESS.callbacks()[-1], []
     for left in (0, 100, 400, 100, 0, 40, 20):
         counting.todo[Urgency.DEGRADED] = Amount(1, left)

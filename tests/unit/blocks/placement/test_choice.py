@@ -10,7 +10,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.ids import NodeId
 from dwd.base.policy import CRITICALITIES, TIERS, Criticality, Policy, Tier
 from dwd.blocks.placement.core import choice
-from dwd.blocks.placement.core.choice import LADDERS, LOSSES, choose, describe_shortfall, fallbacks, validate
+from dwd.blocks.placement.core.choice import LADDERS, LOSSES, choose_profile, describe_shortfall, fallbacks, validate
 from dwd.blocks.placement.core.domains import Domains, build_even_domains, compute_spread, compute_tolerance, domains_of
 from dwd.blocks.placement.core.profiles import parse_profile
 
@@ -19,7 +19,7 @@ CRITICALITY_ORDER = (Criticality.LOW, Criticality.NORMAL, Criticality.HIGH, Crit
 
 def auto(tier: str, criticality: str = "normal", **shape: int) -> str:
     policy = Policy(tier=TIERS[tier], criticality=CRITICALITIES[criticality])
-    return choose(policy, build_even_domains(**shape)).profile.name
+    return choose_profile(policy, build_even_domains(**shape)).profile.name
 
 
 @pytest.mark.parametrize(
@@ -102,13 +102,13 @@ def test_more_is_survived_when_tier_or_criticality_rise() -> None:
 
 def test_reasons_name_tier_domains_and_what_more_would_take() -> None:
     policy = Policy(criticality=Criticality.CRITICAL)
-    found = choose(policy, build_even_domains(nodes=3), Tier.HIGH_STAKES)
+    found = choose_profile(policy, build_even_domains(nodes=3), Tier.HIGH_STAKES)
     assert found.profile.name == "replica-3"
     text = "; ".join(found.reasons)
     assert "tier high-stakes (cluster default) and criticality critical: must survive 4 losses" in text
     assert "3 devices on 3 nodes: 3 failure domains" in text
     assert "surviving 4 losses requires at least 5" in text
-    assert choose(Policy(profile="standard"), build_even_domains(nodes=9)).reasons == (
+    assert choose_profile(Policy(profile="standard"), build_even_domains(nodes=9)).reasons == (
         "standard is an alias for rs-6-3",
     )
 
@@ -151,7 +151,7 @@ def test_auto_always_fits_whatever_the_cluster() -> None:
         for criticality in Criticality:
             for nodes in range(1, 31):
                 for zones in range(1, min(nodes, 5)):
-                    found = choose(
+                    found = choose_profile(
                         Policy(tier=tier, criticality=criticality), build_even_domains(nodes=nodes, zones=zones)
                     )
                     assert not found.shortfall, (tier, criticality, nodes, zones)

@@ -6,14 +6,14 @@ import pytest
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.policy import Criticality, Policy, Tier
-from dwd.blocks.placement.core.choice import choose
+from dwd.blocks.placement.core.choice import choose_profile
 from dwd.blocks.placement.core.classes import STORAGE_CLASSES, check_class, class_policy
 from dwd.blocks.placement.core.domains import domains_of
 
 
 def stored_as(storage_class: str, bucket: Policy, nodes: int, profile: str = "") -> str:
     domains = domains_of(("zone", node) for node in range(1, nodes + 1))
-    return choose(class_policy(storage_class, bucket, profile), domains).profile.scheme
+    return choose_profile(class_policy(storage_class, bucket, profile), domains).profile.scheme
 
 
 @pytest.mark.parametrize(

@@ -89,12 +89,12 @@ def test_zones_that_are_survived_less_are_told_and_refused_nowhere() -> None:
     before = equal(9, zones=3)
     moved = change(before, [device for device in before if device.zone != "z2"], "rs-4-2")
     assert risk.list_refusal_reasons(moved) == ()
-    assert any("tolerated losses of zones drop from 1 to 0" in text for text in risk.warnings(moved))
-    assert not any("racks" in text for text in risk.warnings(moved)), "racks say no more than zones here"
+    assert any("tolerated losses of zones drop from 1 to 0" in text for text in risk.list_layout_warnings(moved))
+    assert not any("racks" in text for text in risk.list_layout_warnings(moved)), "racks say no more than zones here"
 
 
 def test_a_first_layout_warns_when_devices_are_too_few() -> None:
     first = plan_layout(equal(3), epoch=LayoutEpoch(1), partitions=32)
     load = [Load(profile=parse_profile("rs-4-2"), data_bytes=0)]
-    assert len(risk.warnings(Movement(None, first, load))) == 1
+    assert len(risk.list_layout_warnings(Movement(None, first, load))) == 1
     assert risk.list_refusal_reasons(Movement(None, first, load)) == ()

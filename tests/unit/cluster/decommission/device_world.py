@@ -13,13 +13,13 @@ from typing import Any
 
 from dwd.base.blocks import StoredBlock
 from dwd.base.errors import Unavailable
-from dwd.base.ids import CONTROL_GROUP, BlockId, DeviceId, GroupId, LayoutEpoch, NodeId, hex_id, stamp_of
+from dwd.base.ids import CONTROL_GROUP, BlockId, DeviceId, GroupId, LayoutEpoch, NodeId, hex_id, stamp_from_unix_ms
 from dwd.base.policy import Policy
 from dwd.blocks.placement.core.layout import Layout, encode_layout
 from dwd.blocks.placement.core.placement import plan_layout
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
 from dwd.blocks.placement.topology import layout_devices
-from dwd.blocks.reader import locations
+from dwd.blocks.reader import locate_fragments
 from dwd.cluster.decommission.core.facts import Space
 from dwd.cluster.decommission.device_drain import DeviceDrainKind, DeviceUndrainKind
 from dwd.cluster.decommission.device_facts import ScrubProgress
@@ -95,7 +95,7 @@ class DeviceWorld:
         self.cluster.loop.call_later(MOVE_SECONDS, self._tick)
 
     def _block(self) -> StoredBlock:
-        block = BlockId(stamp_of(self.cluster.clock.unix_ms()).to_bytes(8) + self.cluster.rng.token_bytes(8))
+        block = BlockId(stamp_from_unix_ms(self.cluster.clock.unix_ms()).to_bytes(8) + self.cluster.rng.token_bytes(8))
         return StoredBlock(block=block, profile="replica-3", length=BLOCK_BYTES, crc32c=0, layout_epoch=LayoutEpoch(1))
 
     def apply(self, command: Any) -> None:
@@ -138,12 +138,12 @@ class DeviceWorld:
     def held_by(self, node: int) -> int:
         """How many blocks have a fragment on that node's device, by the rows."""
         view = self.blocks
-        found = [locations(view, stored).values() for shard in SHARDS for stored in self.rows(shard)]
+        found = [locate_fragments(view, stored).values() for shard in SHARDS for stored in self.rows(shard)]
         return sum(device_on(node) in devices for devices in found)
 
     def _tick(self) -> None:
         """The workers of layouts and of healing."""
-        if AUTOMATIC_LAYOUT.of(self.topology()):
+        if AUTOMATIC_LAYOUT.effective_value(self.topology()):
             self.place()
         if not self.stuck:
             self.move(1)

@@ -11,7 +11,7 @@ from dwd.cluster.sharding.core.criteria import CRITERIA, Mode, resolve_mode
 from dwd.cluster.sharding.core.decisions import Action, Hold
 from dwd.cluster.sharding.core.facts import Load
 from dwd.cluster.sharding.core.keys import KeyLoad
-from dwd.cluster.sharding.core.rules import rules_of
+from dwd.cluster.sharding.core.rules import read_sharding_rules
 from tests.support.fakes.manual_clock import EPOCH_MS
 from tests.unit.cluster.sharding.world import EVEN, KEYS, World, nodes_in, shard, shards, with_hot_key
 
@@ -34,7 +34,7 @@ def aggressive(*found: object, **settings: str) -> World:
     ],
 )
 def test_intelligent_mode_picks_by_the_number_of_nodes(nodes: int, mode: str) -> None:
-    assert resolve_mode(Mode.INTELLIGENT, nodes) == rules_of(nodes_in("a" * nodes)).mode == mode
+    assert resolve_mode(Mode.INTELLIGENT, nodes) == read_sharding_rules(nodes_in("a" * nodes)).mode == mode
 
 
 @pytest.mark.parametrize("mode", CRITERIA)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import replace
 
-from dwd.base.ids import GroupId, NodeId, Stamp, stamp_of
+from dwd.base.ids import GroupId, NodeId, Stamp, stamp_from_unix_ms
 from dwd.cluster.sharding.core.facts import Load
 from dwd.cluster.sharding.core.replica_moves import next_move
 from dwd.meta.core import pins
@@ -64,7 +64,7 @@ def test_busy_nodes_are_relieved_and_then_all_comes_to_rest() -> None:
 
 def test_pinned_shard_and_preferred_leader_stay() -> None:
     world = world_of("a" * 10, 4)
-    pin = pins.encode_pin(pins.pin_current_members(GroupId(1), world.shards[0].members))
+    pin = pins.encode_pin(pins.make_pin_from_members(GroupId(1), world.shards[0].members))
     row = SettingRow(name=pins.pin_setting_name(GroupId(1)), value=pin, changed=Stamp(0))
     world.topology = replace(world.topology, settings=(*world.topology.settings, row))
     first, *others = world.shards[0].members.members
@@ -80,7 +80,9 @@ def test_nothing_moves_while_a_voter_is_down_or_the_new_node_has_just_come() -> 
     *old, new = world.topology.nodes
     world.topology = replace(world.topology, nodes=(replace(old[0], liveness=Liveness.DOWN), *old[1:], new))
     assert world.run(10) == []
-    world.topology = replace(world.topology, nodes=(*old, replace(new, liveness_since=stamp_of(EPOCH_MS + 600_000))))
+    world.topology = replace(
+        world.topology, nodes=(*old, replace(new, liveness_since=stamp_from_unix_ms(EPOCH_MS + 600_000)))
+    )
     assert world.run(10)[0][0] == 15
 
 

@@ -12,7 +12,7 @@ from dwd.cluster.sharding.core.budget import ChangeBudget
 from dwd.cluster.sharding.core.decisions import Action, Decision
 from dwd.cluster.sharding.core.facts import Load, ShardFacts
 from dwd.cluster.sharding.core.keys import HotKey, KeyLoad
-from dwd.cluster.sharding.core.rules import rules_of
+from dwd.cluster.sharding.core.rules import read_sharding_rules
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Domain, SettingRow
 from dwd.meta.core.shard.ranges import LAST
@@ -77,7 +77,7 @@ class World:
         return decided
 
     def _window(self) -> tuple[Decision, ...]:
-        rules = rules_of(self.topology)
+        rules = read_sharding_rules(self.topology)
         self.now_ms += rules.window_seconds * 1_000
         seen = Situation(
             now_ms=self.now_ms,

@@ -155,6 +155,6 @@ def test_disk_is_named_once_when_log_and_device_share_it() -> None:
 
 def test_checks_of_features_are_listed_where_they_ask_to_be() -> None:
     names = [check.name for check in CHECKS]
-    for feature in DOCTOR_CHECKS.all():
+    for feature in DOCTOR_CHECKS.load_all():
         at = names.index(feature.after) + 1 if feature.after else len(names) - len(feature.checks)
         assert tuple(CHECKS[at : at + len(feature.checks)]) == feature.checks

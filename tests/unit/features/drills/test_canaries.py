@@ -11,7 +11,7 @@ from dwd.features.backup.core.saved import Scope
 from dwd.features.compliance.classification.write_screen import WriteScreen
 from dwd.features.drills import canaries
 from dwd.features.drills.core.report import Figure, Report
-from dwd.features.drills.core.ring import SLOTS, canary_body, read_ring
+from dwd.features.drills.core.ring import SLOTS, canary_body, verify_canary_ring
 from dwd.features.drills.core.spec import parse_spec
 from dwd.features.drills.drill_run import DrillRun
 from dwd.features.drills.scenarios.probes import fetch
@@ -27,9 +27,9 @@ from tests.support.fakes.waiting import until
 @pytest.mark.parametrize("wrong", [None, b"", canary_body(3), canary_body(SLOTS + 3)[:-1], canary_body(SLOTS + 4)])
 def test_ring_names_a_slot_when_it_is_missing_stale_cut_or_misplaced(wrong: bytes | None) -> None:
     slots = list({number % SLOTS: canary_body(number) for number in range(SLOTS + 9)}.values())
-    assert read_ring(slots) == (SLOTS + 8, [])
+    assert verify_canary_ring(slots) == (SLOTS + 8, [])
     slots[3] = wrong
-    assert read_ring(slots) == (SLOTS + 8, [3])
+    assert verify_canary_ring(slots) == (SLOTS + 8, [3])
 
 
 async def test_canary_needs_no_data_class_when_the_whole_cluster_is_under_soc2(tmp_path: Path) -> None:
@@ -58,7 +58,7 @@ async def test_notes_match_the_objects_and_stay_bounded(tmp_path: Path, monkeypa
             await writer.write(notes := await writer.latest_page())
         await writer.write(notes)  # a former leader repeats the last
         bucket = OwnBucket(node.node.service, CLOCK, canaries.BUCKET)
-        assert read_ring([await fetch(bucket, writer.key(slot)) for slot in range(SLOTS)]) == (6, [])
+        assert verify_canary_ring([await fetch(bucket, writer.key(slot)) for slot in range(SLOTS)]) == (6, [])
         times = {number: at for number in range(-1, 9) if (at := await writer.acknowledged_at(number))}
         assert list(times) == [2, 3, 4, 5, 6]
         for at in (*times.values(), times[6] + 1):

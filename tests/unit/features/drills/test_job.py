@@ -12,7 +12,7 @@ import pytest
 from dwd.base.errors import Busy, InvalidArgument, NotFound, SafetyRefused
 from dwd.base.ids import NodeId
 from dwd.base.slo.objectives import Indicator
-from dwd.features.backup.catalogue.entries import Depth, Outcome, verify_results
+from dwd.features.backup.catalogue.entries import Depth, Outcome, verification_records
 from dwd.features.drills import cleanup
 from dwd.features.drills import job as frame
 from dwd.features.drills.archive import Archive
@@ -43,7 +43,7 @@ __all__ = ["stage"]  # a fixture
 async def test_report_and_verdict_follow_from_proof_and_objectives(stage: Stage) -> None:
     async def run(**more: str) -> tuple[Result, Outcome]:
         report = await stage.report(await stage.node.start(KIND, scenario="full-restore", repo="vault", **more))
-        return report.result, (await verify_results(stage.node.parts, "vault").find(Depth.RESTORE)).value.outcome
+        return report.result, (await verification_records(stage.node.parts, "vault").find(Depth.RESTORE)).value.outcome
 
     assert await run() == (Result.PASSED, Outcome.SUCCESSFUL)
     assert await run(rpo="1s") == (Result.FAILED, Outcome.SUCCESSFUL)

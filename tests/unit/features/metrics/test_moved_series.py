@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 from dwd.features.metrics.columns import MEAN, Chunk
 from dwd.features.metrics.evaluation import Evaluation, merge
 from dwd.features.metrics.resolutions import RESOLUTIONS, downsample
@@ -22,6 +22,6 @@ def test_sum_counts_once_what_moved_between_nodes(coarser: int, moved_at: int) -
         for resolution in RESOLUTIONS[1 : 1 + coarser]:
             chunk = downsample([chunk], resolution, 0)
         evaluation = Evaluation(query=query, node=node, windows=[(0, 3_600)])
-        finish(evaluation.add_chunk(chunk))
-        partials.append(finish(evaluation.build_partial()))
-    assert [one.values for one in finish(merge(query, partials))] == [(5,)]
+        run_to_completion(evaluation.add_chunk(chunk))
+        partials.append(run_to_completion(evaluation.build_partial()))
+    assert [one.values for one in run_to_completion(merge(query, partials))] == [(5,)]

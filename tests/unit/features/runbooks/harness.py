@@ -13,7 +13,7 @@ from typing import Any
 
 from dwd.api.admin.tokens import list_tokens, role_of_bearer
 from dwd.api.plugins.access import PREFIX
-from dwd.api.plugins.registry import require_method
+from dwd.api.plugins.registry import require_may_call
 from dwd.base.ids import parse_job_name
 from dwd.features.backup.context import dr_context
 from dwd.features.runbooks.run_job import RunbookKind
@@ -102,7 +102,7 @@ class Harness:
         peer = Peer(
             kind=PeerKind.OPERATOR if by in PEOPLE else PeerKind.BEARER, name=by, node_id=None, expires_unix_ms=0
         )
-        require_method(self._role_of(peer), PREFIX + method)
+        require_may_call(self._role_of(peer), PREFIX + method)
         service, name = method.split("/")
         with bind_caller(peer):
             return await getattr(await self.context.servicer(service), name)(request, None)

@@ -11,7 +11,7 @@ from dwd.api.admin.rpc.cluster_health import assess_health
 from dwd.api.plugins.registry import method_descriptor
 from dwd.base.documents import as_document
 from dwd.base.errors import Conflict, InvalidArgument
-from dwd.features.runbooks.api.lint import known_verbs
+from dwd.features.runbooks.api.lint import list_jobs_and_methods
 from dwd.features.runbooks.core.language import lint, parse
 from dwd.features.runbooks.core.parameters import bind_parameters
 from dwd.features.runbooks.core.secrecy import SECRET_FIELDS
@@ -20,7 +20,7 @@ from dwd.features.runbooks.library import require_compatible_syntax, shipped
 from dwd.pb.admin.v1.admin_pb2 import ClusterStatusReply, Redundancy
 from tests.compat.programs import RUNBOOKS, read_kept
 
-VERBS = known_verbs()
+VERBS = list_jobs_and_methods()
 HEAD = "name: a\nparameters: {key: {secret: true}, n: {type: integer, required: true}, l: {type: list}}\nsteps:\n"
 BOMB = "[&a0 x, " + ", ".join(f"&a{n + 1} [{f'*a{n}, ' * 9}]" for n in range(12)) + "]"
 DRAIN = "{do: device.drain, with: {device: a}}"

@@ -140,7 +140,7 @@ async def test_maintenance_consumes_no_budget_and_is_told(site: Site) -> None:
     await site.reader.log_maintenance({})
     counts = (await site.standing()).counts
     assert (counts.total, counts.bad, counts.excluded_total, counts.excluded_bad) == (20, 2, 10, 1)
-    assert site.reader.maintenance(site.reader.rolling_period()) == tuple(site.windows)
+    assert site.reader.list_maintenance_windows(site.reader.rolling_period()) == tuple(site.windows)
 
 
 async def test_exposure_that_ends_a_sleep_is_not_charged_to_the_quiet_time(site: Site) -> None:

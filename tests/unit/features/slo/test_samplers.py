@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from dwd.base.ids import NodeId, RegionId, stamp_of
+from dwd.base.ids import NodeId, RegionId, stamp_from_unix_ms
 from dwd.base.slo.objectives import Indicator, Objective
 from dwd.blocks.healing.counts import WalkCounts, sum_walk_counts
 from dwd.features.slo.core.batch import Sample
@@ -57,7 +57,7 @@ async def test_data_is_exposed_while_blocks_voters_or_the_quorum_lack(
 
 
 async def test_lag_is_judged_as_of_when_it_was_known(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    oldest = stamp_of(site.clock.unix_ms() - 65_000)
+    oldest = stamp_from_unix_ms(site.clock.unix_ms() - 65_000)
     backlogs = (Backlog(bucket="photos", region=RegionId(2), operations=1, bytes=1, oldest=oldest),)
     lag = SimpleNamespace(age_seconds=1.0, backlogs=backlogs, of_bucket=lambda _: ())
     sample = samplers(site, [], lag)

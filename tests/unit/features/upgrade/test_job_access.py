@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 
-from dwd.api.admin.job_access import require_start
+from dwd.api.admin.job_access import require_may_start
 from dwd.base.errors import PermissionDenied
 from dwd.features.runbooks.api.local_admin import LocalAdmin
 from dwd.features.runbooks.core.admin_port import Actor
@@ -31,10 +31,10 @@ def context_in(monkeypatch: pytest.MonkeyPatch) -> Callable[[Phase], Any]:
 
 
 async def test_only_an_admin_rolls_back_what_was_finalised(context_in: Callable[[Phase], Any]) -> None:
-    await require_start(context_in(Phase.ROLLING_BACK), Role.OPERATOR, ROLLBACK, ())
-    await require_start(context_in(Phase.FINALIZED), Role.ADMIN, ROLLBACK, ())
+    await require_may_start(context_in(Phase.ROLLING_BACK), Role.OPERATOR, ROLLBACK, ())
+    await require_may_start(context_in(Phase.FINALIZED), Role.ADMIN, ROLLBACK, ())
     with pytest.raises(PermissionDenied, match="finalized"):
-        await require_start(context_in(Phase.FINALIZED), Role.OPERATOR, ROLLBACK, ())
+        await require_may_start(context_in(Phase.FINALIZED), Role.OPERATOR, ROLLBACK, ())
 
 
 async def test_refusals_of_a_runbook_are_recorded(context_in: Callable[[Phase], Any]) -> None:

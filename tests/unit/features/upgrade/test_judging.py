@@ -13,7 +13,7 @@ from dwd.base.json_form import to_json
 from dwd.base.policy import Goal
 from dwd.base.slo.objectives import Indicator, Objective
 from dwd.base.units import MIB, natural_sort_key
-from dwd.features.slo.core.burns import Burn, describe_breach, spans_of
+from dwd.features.slo.core.burns import Burn, describe_breach, spans_before_and_after
 from dwd.features.upgrade.core.arguments import parse_spec
 from dwd.features.upgrade.core.canary import (
     Served,
@@ -200,5 +200,5 @@ def test_objective_burns_only_when_it_does_far_worse_than_allowed_and_than_befor
 
 
 def test_objectives_are_judged_over_the_last_minutes_and_never_before_the_upgrade() -> None:
-    assert [(one.start, one.end) for one in spans_of(6_000, 6_030)] == [(2_400, 6_000), (6_000, 6_090)]
-    assert spans_of(6_000, 9_010)[1].start == 8_700
+    assert [(one.start, one.end) for one in spans_before_and_after(6_000, 6_030)] == [(2_400, 6_000), (6_000, 6_090)]
+    assert spans_before_and_after(6_000, 9_010)[1].start == 8_700

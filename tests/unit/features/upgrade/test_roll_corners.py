@@ -12,7 +12,7 @@ import pytest
 from dwd.base.errors import PermissionDenied, SafetyRefused
 from dwd.base.ids import JobId
 from dwd.base.releases import SERIES, Release
-from dwd.features.runbooks.api.lint import known_verbs
+from dwd.features.runbooks.api.lint import list_jobs_and_methods
 from dwd.features.runbooks.api.local_admin import LocalAdmin
 from dwd.features.runbooks.core.admin_port import Actor
 from dwd.features.upgrade import node_upgrader
@@ -212,7 +212,7 @@ async def test_no_node_switches_itself_when_an_old_record_names_it_as_straggler(
 
 
 async def test_a_runbook_is_no_way_for_an_operator_to_finalise() -> None:
-    known_verbs()  # loads the messages of all services, as a daemon does
+    list_jobs_and_methods()  # loads the messages of all services, as a daemon does
     context: Any = MagicMock()
     actor = Actor(name="operator/eve", role=Role.OPERATOR, person="operator/eve")
     with pytest.raises(PermissionDenied, match=FINALIZE):

@@ -23,7 +23,7 @@ async def test_status_reports_what_blocks_a_rollback(monkeypatch: pytest.MonkeyP
     monkeypatch.setattr(servicer, "cluster_status", AsyncMock(return_value=MagicMock(nodes=())))
 
     async def rollback() -> str:
-        return (await servicer.upgrade_status(context, 0)).way_back
+        return (await servicer.read_upgrade_status(context, 0)).way_back
 
     await finalized(site)
     assert (await rollback()).startswith("open: a rollback")

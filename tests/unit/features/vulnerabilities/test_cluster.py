@@ -10,7 +10,7 @@ from typing import Any
 from dwd.base.errors import Unavailable, VersionRefused
 from dwd.base.formats.advisories import Severity
 from dwd.features.vulnerabilities.api.cluster import ClusterScans
-from dwd.features.vulnerabilities.api.messages import scans_message, scans_of
+from dwd.features.vulnerabilities.api.messages import decode_scans, scans_message
 from dwd.features.vulnerabilities.core.values import Component, NodeScan, Rating, ScanOutcome, Vulnerability
 from dwd.features.vulnerabilities.local_scan import LocalScan
 from tests.support.fakes.manual_clock import ManualClock
@@ -42,4 +42,4 @@ def test_finding_of_two_nodes_is_told_once_and_belongs_to_both() -> None:
         NodeScan(node="n2", verdict=ScanOutcome.VULNERABLE, findings=(rated, unrated), doubts=("stale",)),
     ]
     told = scans_message(scans)
-    assert (len(told.findings), list(scans_of(told))) == (2, scans)
+    assert (len(told.findings), list(decode_scans(told))) == (2, scans)

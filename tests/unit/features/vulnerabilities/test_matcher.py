@@ -12,7 +12,7 @@ from dwd.base.formats.advisories import Severity
 from dwd.features.vulnerabilities.core.external import read
 from dwd.features.vulnerabilities.core.ignores import read_ignores
 from dwd.features.vulnerabilities.core.locks import parse_pins
-from dwd.features.vulnerabilities.core.matcher import day_of, evaluate
+from dwd.features.vulnerabilities.core.matcher import day_of, evaluate_components
 from dwd.features.vulnerabilities.core.nvd import Cve
 from dwd.features.vulnerabilities.core.ratings import rating_of
 from dwd.features.vulnerabilities.core.values import AdvisorySet, Component, Scan, ScanOutcome
@@ -26,7 +26,7 @@ V2 = "AV:N/AC:L/Au:N/C:C/I:C/A:C"
 def scanned(version: str, *records: dict[str, Any], doubts: tuple[str, ...] = (), **options: Any) -> Scan:
     known = AdvisorySet(advisories=advisories(*records), doubts=doubts)
     options.setdefault("fail_on", Severity.HIGH)
-    return evaluate([Component(name="web-kit", version=version)], known, now_unix_ms=EPOCH_MS, **options)
+    return evaluate_components([Component(name="web-kit", version=version)], known, now_unix_ms=EPOCH_MS, **options)
 
 
 def ignoring(name: str, until: date, more: str = "") -> Any:
@@ -160,7 +160,7 @@ def test_letters_of_openssl_follow_the_release(version: str, affected: bool) -> 
     record = cve("CVE-1", "openssl:openssl", versionStartExcluding="1.1.1", versionEndExcluding="1.1.1za")
     known = AdvisorySet(advisories=(read(Cve, record, "it").advisory("openssl:openssl"),))
     library = Component(name="openssl", version=version, cpe="openssl:openssl")
-    assert bool(evaluate([library], known, now_unix_ms=EPOCH_MS, fail_on=Severity.HIGH).findings) is affected
+    assert bool(evaluate_components([library], known, now_unix_ms=EPOCH_MS, fail_on=Severity.HIGH).findings) is affected
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,7 @@ import pytest
 
 from dwd.base.errors import Unavailable
 from dwd.base.formats.advisories import Severity
-from dwd.features.vulnerabilities.core.matcher import evaluate
+from dwd.features.vulnerabilities.core.matcher import evaluate_components
 from dwd.features.vulnerabilities.core.values import Component, Scan
 from dwd.features.vulnerabilities.online import web
 from dwd.features.vulnerabilities.online.lookup import Online, ask
@@ -49,7 +49,7 @@ def programs(folder: Path, audit: str = f"echo '{UNHARMED}'", pip: str = f"echo 
 async def scanned(sources: Sources, program: Path, *components: Component, seconds: float = 60) -> Scan:
     urls = {"osv_url": f"{sources.url}/osv", "nvd_url": f"{sources.url}/nvd"}
     online = Online(pip_audit=str(program), patience=web.RetryPolicy(answer_seconds=seconds, retry_seconds=0), **urls)
-    return evaluate(components, await ask(online, components), now_unix_ms=0, fail_on=Severity.HIGH)
+    return evaluate_components(components, await ask(online, components), now_unix_ms=0, fail_on=Severity.HIGH)
 
 
 async def test_scores_come_from_osv_and_else_from_nvd(sources: Sources, tmp_path: Path) -> None:

@@ -9,7 +9,7 @@ import pytest
 
 from dwd.base.errors import Conflict, Unavailable
 from dwd.base.units import DAY_SECONDS
-from dwd.features.vulnerabilities.api.messages import scans_message, scans_of
+from dwd.features.vulnerabilities.api.messages import decode_scans, scans_message
 from dwd.features.vulnerabilities.core.values import AdvisorySet
 from dwd.features.vulnerabilities.online.lookup import Online
 from dwd.meta.core.command_versions import TOO_EARLY
@@ -120,5 +120,5 @@ async def test_clean_node_tells_others_what_was_not_checked(tmp_path: Path, monk
     rig = Rig(tmp_path, ManualClock())
     rig.publish()
     assert await rig.verdict_after() == "clean"
-    (told,) = scans_of(scans_message([rig.watch.latest()]))
+    (told,) = decode_scans(scans_message([rig.watch.latest()]))
     assert "inside kit were not checked" in told.notes[0]

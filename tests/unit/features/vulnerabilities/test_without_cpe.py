@@ -8,7 +8,7 @@ import pytest
 
 from dwd.base.formats.advisories import Severity
 from dwd.features.vulnerabilities.core.external import read
-from dwd.features.vulnerabilities.core.matcher import evaluate
+from dwd.features.vulnerabilities.core.matcher import evaluate_components
 from dwd.features.vulnerabilities.core.nvd import Cve
 from dwd.features.vulnerabilities.core.reports import render_sarif
 from dwd.features.vulnerabilities.core.values import Advisory, AdvisorySet, Component, Scan
@@ -20,7 +20,7 @@ PACKAGED = {"product": "Some Linux 9", "packageName": "openssl"}
 
 def scan(advisory: Advisory | None, *components: Component) -> Scan:
     known = AdvisorySet(advisories=(advisory,) if advisory else ())
-    return evaluate(components, known, now_unix_ms=0, fail_on=Severity.HIGH)
+    return evaluate_components(components, known, now_unix_ms=0, fail_on=Severity.HIGH)
 
 
 def affected_versions(record: dict[str, Any]) -> str:

@@ -56,7 +56,7 @@ def test_unknown_nodes_and_the_node_itself_have_no_hints(hints: Hints) -> None:
     assert hints.list_hints() == ()
     assert hints.address(NodeId(9)) is None
     assert hints.list_addresses(OWN) == ("a:1",)
-    assert hints.nodes() == (OTHER, THIRD)
+    assert hints.list_other_nodes() == (OTHER, THIRD)
 
 
 def test_a_removed_node_is_forgotten(hints: Hints) -> None:
@@ -147,7 +147,7 @@ def test_what_is_no_address_is_none(bad: str) -> None:
 
 def test_a_round_asks_every_place_once_and_in_the_end_all(hints: Hints) -> None:
     hints.record_announcement(hint("b:2", 5))
-    assert list_address_candidates(hints, hints.nodes(), ("seed:1", "c:1", "seed:1")) == (
+    assert list_address_candidates(hints, hints.list_other_nodes(), ("seed:1", "c:1", "seed:1")) == (
         Candidate(address="b:2", node=OTHER),
         Candidate(address="b:1", node=OTHER),
         Candidate(address="c:1", node=THIRD),

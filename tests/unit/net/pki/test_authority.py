@@ -13,7 +13,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from dwd.base.errors import Corrupt, InvalidArgument, Unauthenticated
 from dwd.base.ids import NodeId
 from dwd.net.pki.authority import Authority, create_authority
-from dwd.net.pki.credentials import check_pair, generate_key_and_csr
+from dwd.net.pki.credentials import check_key_matches, generate_key_and_csr
 from dwd.net.pki.peers import load_certificate, parse_identity
 
 CLUSTER = "c1" * 16
@@ -124,7 +124,7 @@ def test_signing_is_refused_when_the_authority_has_expired(clock) -> None:
 def test_authority_is_refused_when_key_and_certificate_differ(authority, clock) -> None:
     other: Authority = create_authority("c1" * 16, clock=clock)
     with pytest.raises(Corrupt):
-        check_pair(authority.certificate, other.key)
+        check_key_matches(authority.certificate, other.key)
 
 
 def test_keys_stay_hidden_when_printed(authority, clock) -> None:

@@ -28,7 +28,7 @@ def issue(name: str, by: str) -> bytes:
 def shake_hands(trusted: str) -> None:
     context, there, back = tls.new_server_context(), ssl.MemoryBIO(), ssl.MemoryBIO()
     key = KEYS["server"].private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
-    tls.load_pair(context, issue("server", "issuing") + issue("issuing", "root"), key)
+    tls.load_chain_and_key(context, issue("server", "issuing") + issue("issuing", "root"), key)
     client = tls.new_client_context(issue(trusted, "root")).wrap_bio(back, there, server_hostname="server")
     for end in (client, context.wrap_bio(there, back, server_side=True)):
         with suppress(ssl.SSLWantReadError):

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dwd.net.pki.renewal import RENEW_AT, SLACK, Alarm, Life, get_expiry_alarm, is_due
+from dwd.net.pki.renewal import RENEW_AT, SLACK, Alarm, Life, get_expiry_alarm, is_renewal_due
 
 DAY = 86_400_000
 LASTING = timedelta(days=90)
@@ -21,13 +21,13 @@ def ending_in(days: float, *, life: float = 90) -> Life:
 
 @pytest.mark.parametrize(("days", "due"), [(90, False), (31, False), (30, True), (1, True), (-5, True), (1_000, True)])
 def test_a_certificate_is_due_when_a_third_of_its_life_is_left(days: float, due: bool) -> None:
-    assert is_due(ending_in(days), FOREVER, LASTING, 1_000 * DAY) is due
+    assert is_renewal_due(ending_in(days), FOREVER, LASTING, 1_000 * DAY) is due
 
 
 def test_nothing_is_gained_when_the_authority_ends_as_soon() -> None:
     ending = ending_in(10)
     authority = Life(begins_unix_ms=0, ends_unix_ms=ending.ends_unix_ms)
-    assert not is_due(ending, authority, LASTING, 1_000 * DAY)
+    assert not is_renewal_due(ending, authority, LASTING, 1_000 * DAY)
 
 
 @given(minutes=st.integers(1, 2_000_000), left=st.floats(0, 1))
@@ -37,7 +37,7 @@ def test_a_certificate_made_now_is_never_due_at_once(minutes: int, left: float) 
     now = 1_000 * DAY
     authority = Life(begins_unix_ms=0, ends_unix_ms=now + int(lasting.total_seconds() * 1000 * 2 * left) + 1)
     ends = min(now + int(lasting.total_seconds() * 1000), authority.ends_unix_ms)
-    assert not is_due(Life(begins_unix_ms=now, ends_unix_ms=ends), authority, lasting, now)
+    assert not is_renewal_due(Life(begins_unix_ms=now, ends_unix_ms=ends), authority, lasting, now)
 
 
 @given(minutes=st.integers(1, 2_000_000), part=st.floats(0, 1))
@@ -47,7 +47,7 @@ def test_a_certificate_is_due_before_anybody_is_alarmed(minutes: int, part: floa
     life = Life(begins_unix_ms=begins - 600_000, ends_unix_ms=begins + int(lasting.total_seconds() * 1000))
     now = begins + int(part * lasting.total_seconds() * 1000)
     if get_expiry_alarm(life, now) is not Alarm.NONE:
-        assert is_due(life, FOREVER, lasting, now) or life.seconds_left(now) <= 0 or FOREVER.ends_unix_ms < now
+        assert is_renewal_due(life, FOREVER, lasting, now) or life.seconds_left(now) <= 0 or FOREVER.ends_unix_ms < now
 
 
 @pytest.mark.parametrize(

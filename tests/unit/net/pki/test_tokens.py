@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from dwd.base.errors import InvalidArgument
-from dwd.net.pki.credentials import check_pair
+from dwd.net.pki.credentials import check_key_matches
 from dwd.net.pki.peers import PeerKind, parse_identity
 from dwd.net.pki.tokens import PREFIX, decode_token, encode_token
 
@@ -28,7 +28,7 @@ def test_token_gives_back_all_it_holds_when_decoded(text, authority, clock) -> N
     assert token.credential.authority == authority.certificate
     assert token.expires_unix_ms == clock.now_ms + 30 * 60_000
     assert parse_identity(token.credential.certificate, token.cluster_id).kind is PeerKind.JOIN
-    check_pair(token.credential.certificate, token.credential.key)
+    check_key_matches(token.credential.certificate, token.credential.key)
 
 
 def test_token_is_read_when_wrapped_by_a_terminal(text, clock) -> None:
@@ -94,4 +94,4 @@ def test_key_stays_hidden_when_token_is_printed(text, clock) -> None:
 def test_released_token_is_read_when_written_by_version_1(clock) -> None:
     token = decode_token((GOLDEN / "token_v1.txt").read_text(), clock=clock)
     assert (token.cluster_id, token.addresses) == ("c1" * 16, ADDRESSES)
-    check_pair(token.credential.certificate, token.credential.key)
+    check_key_matches(token.credential.certificate, token.credential.key)

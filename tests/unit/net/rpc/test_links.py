@@ -14,7 +14,7 @@ from dwd.net.rpc.channels import ChannelKind
 from dwd.net.rpc.exchange.client import RpcClient
 from dwd.net.rpc.exchange.core.batches import BatchCodec
 from dwd.net.rpc.exchange.links import Links
-from dwd.node.processes.calls import log_defect
+from dwd.node.processes.calls import log_if_bug
 from dwd.runtime.tasks import Tasks
 from tests.support.fakes.virtual_time import VirtualClock, run_virtually
 
@@ -34,7 +34,7 @@ async def seconds_until_suspected(earlier: str) -> float:
 
     carrier: Any = SimpleNamespace(read=echoes.get, write=echo, cut=lambda: None)
     channels: Any = SimpleNamespace(to=lambda *_: object(), moved=lambda *_: False, suspect=lambda _: suspected.set())
-    links = Links(channels, ChannelKind.BULK, Tasks("links", log_defect), make)
+    links = Links(channels, ChannelKind.BULK, Tasks("links", log_if_bug), make)
     if earlier == "answered":
         await ask(b"echo")
     elif earlier == "broken":

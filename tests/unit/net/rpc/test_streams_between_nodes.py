@@ -105,7 +105,7 @@ async def test_streams_both_ways_end_when_the_certificate_of_one_end_runs_out(wo
     assert (lasting.breaks, expiring.breaks) == (0, 0)
     world.clock.skew_ms = TWO_DAYS_MS
     await until(lambda: lasting.breaks > 0 and expiring.breaks > 0)
-    assert (lasting.server.streams, expiring.server.streams) == (0, 0)
+    assert (lasting.server.stream_count, expiring.server.stream_count) == (0, 0)
     await refused(expiring, lasting)
     await refused(lasting, expiring)
 

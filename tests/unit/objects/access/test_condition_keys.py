@@ -11,7 +11,7 @@ import pytest
 from dwd.api.rest.authentication import _facts
 from dwd.api.rest.options import RestOptions
 from dwd.base.errors import InvalidArgument
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 from dwd.net.http.proxies import Sender, TrustedProxies
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import BucketRules
@@ -81,7 +81,9 @@ JOB = Caller(user="role/etl", access_key="", admin=False, session_keys={"aws:use
 
 def read(effect: str, **fields: object) -> Policy:
     statement = {"Effect": effect, "Action": "s3:*", "Resource": "*", **fields}
-    return finish(read_policy(json.dumps({"Version": "2012-10-17", "Statement": [statement]}, indent=1).encode(), None))
+    return run_to_completion(
+        read_policy(json.dumps({"Version": "2012-10-17", "Statement": [statement]}, indent=1).encode(), None)
+    )
 
 
 def applies(policy: Policy, caller: Caller, key: str = "k") -> bool:

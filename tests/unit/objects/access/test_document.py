@@ -11,7 +11,7 @@ import pytest
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.validation.fields import get_declared_field
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 from dwd.objects.access.context import Context
 from dwd.objects.access.document import read_policy
 from dwd.objects.access.patterns import SCANS_MAX
@@ -40,7 +40,7 @@ async def test_long_policy_is_read_in_a_turn_of_the_loop(document: bytes) -> Non
 
     async def read() -> None:
         with suppress(InvalidArgument):
-            finish(read_policy(document, "data"))
+            run_to_completion(read_policy(document, "data"))
 
     await in_short_turns(read)
 
@@ -48,19 +48,19 @@ async def test_long_policy_is_read_in_a_turn_of_the_loop(document: bytes) -> Non
 @pytest.mark.parametrize("pattern", ["*a?b*", '*a"?b*', '*a?\\"b*', '*\\"?*', "*${*}?*"])
 def test_patterns_that_are_slow_to_look_for_are_counted(pattern: str) -> None:
     few = {"StringLike": {"aws:Referer": [pattern] * SCANS_MAX}}
-    finish(read_policy(policy(Condition=few), "data"))
+    run_to_completion(read_policy(policy(Condition=few), "data"))
     with pytest.raises(InvalidArgument, match="between two"):
-        finish(read_policy(policy(Condition=few, Resource=f"{ARN}?*"), "data"))
+        run_to_completion(read_policy(policy(Condition=few, Resource=f"{ARN}?*"), "data"))
 
 
 def test_question_marks_that_do_not_stand_between_stars_are_free() -> None:
     texts = ["a?*", "*?a", 'a*"', "?", "*\\"] * SCANS_MAX
-    finish(read_policy(policy(Condition={"StringLike": {"aws:Referer": texts}}), "data"))
+    run_to_completion(read_policy(policy(Condition={"StringLike": {"aws:Referer": texts}}), "data"))
 
 
 def test_colon_inside_a_variable_does_not_part_an_arn() -> None:
     wanted = "arn:aws:s3:::${aws:username, 'a:b'}:c"
-    found = finish(read_policy(policy(Condition={"ArnEquals": {"aws:SourceArn": wanted}}), "data"))
+    found = run_to_completion(read_policy(policy(Condition={"ArnEquals": {"aws:SourceArn": wanted}}), "data"))
     (condition,) = found.statements[0].conditions
     for value, user, holds in (
         ("arn:aws:s3:::bob:c", ("bob",), True),
@@ -95,7 +95,7 @@ def test_refusal_names_the_declared_rule_when_a_policy_breaks_it(rule: str, docu
 
 def test_refusal_of_an_identity_policy_speaks_of_no_bucket_policy() -> None:
     with pytest.raises(InvalidArgument) as caught:
-        finish(read_policy(b'{"Statement": []}', None))
+        run_to_completion(read_policy(b'{"Statement": []}', None))
     told = caught.value.fields
     assert (told["field"], caught.value.hint) == ("policy", f"a policy accepts {told['allowed']}")
     assert "Principal" not in caught.value.hint

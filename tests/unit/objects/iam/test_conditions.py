@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from dwd.api.rest.core.problems import problem_of
+from dwd.api.rest.core.problems import build_problem_document
 from dwd.api.s3.errors import s3_error
 from dwd.base.errors import Conflict, SafetyRefused
 from dwd.base.exits import exit_code
@@ -99,6 +99,6 @@ async def test_fixed_limit_invites_no_retry(world: World, monkeypatch: pytest.Mo
     monkeypatch.setitem(REFERENCES_MAX, Entity.POLICY, 1)
     with pytest.raises(Conflict, match="at most 1") as raised:
         await world.admin("CreateIamGroup", name="many", policies=["readonly", "writeonly"])
-    problem = problem_of(raised.value, "", for_operator=True)
+    problem = build_problem_document(raised.value, "", for_operator=True)
     assert (problem["status"], problem["retryable"], s3_error(raised.value).status) == (409, False, 400)
     assert exit_code(raised.value) == 8

@@ -20,7 +20,7 @@ async def test_client_secret_bars_a_rollback(tmp_path: Path) -> None:
     async with object_node(tmp_path) as node:
         context = admin_context(node)
         sign_on, guard = SingleSignOn(context), RollbackGuard(AsyncMock(), context)
-        await iam.put(context, Entity.PROVIDER, "corp", {ISSUER: "https://localhost"})
+        await iam.put_entity(context, Entity.PROVIDER, "corp", {ISSUER: "https://localhost"})
         await sign_on.enable("corp", "dwd", ["admin:sub=ann"], [], by="op", client_secret="hidden")
         await guard.way_back(20)
         with pytest.raises(SafetyRefused, match="client secret of corp"):

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from dwd.base.errors import NotFound, Unavailable
-from dwd.base.ids import CONTROL_GROUP, stamp_of
+from dwd.base.ids import CONTROL_GROUP, stamp_from_unix_ms
 from dwd.base.notifications import KIND, OUTBOX_VERSION
 from dwd.base.versions import NULL_VERSION, Versioning
 from dwd.meta.core.migrations.commands import LowerVersion
@@ -140,7 +140,7 @@ async def test_webhook_that_was_away_too_long_misses_old_deletions_alone(node: O
         await put(node, key)
     for key in ("in/gone", "in/gone too"):
         await node.service.delete(ADMIN, "bkt", key, deadline=soon())
-    await node.meta.shard(SHARD, TrimTombstones(before=stamp_of(1 << 45), limit=10), deadline=soon())
+    await node.meta.shard(SHARD, TrimTombstones(before=stamp_from_unix_ms(1 << 45), limit=10), deadline=soon())
     await put(node, "in/b")
     hook.away = False
     await finish(found)

@@ -13,7 +13,7 @@ from unittest.mock import patch
 import pytest
 
 from dwd.base.errors import Conflict, Unavailable
-from dwd.base.ids import stamp_ms, stamp_of
+from dwd.base.ids import stamp_from_unix_ms, stamp_ms
 from dwd.base.limits import disk_reserve_bytes
 from dwd.base.notifications import KIND, OFFERED, Event, RequestOrigin, encode_rules
 from dwd.base.units import GIB, TIB
@@ -273,7 +273,7 @@ async def test_events_outlive_their_bucket_and_rules_do_not(node: ObjectNode) ->
 async def test_events_are_told_or_counted_when_another_owner_takes_the_name(node, later_ms, told) -> None:
     await put(node, "k")
     row = node.meta.view.bucket("bkt")
-    taken = replace(row, owner="another", created=stamp_of(stamp_ms(row.created) + later_ms))
+    taken = replace(row, owner="another", created=stamp_from_unix_ms(stamp_ms(row.created) + later_ms))
     with (
         patch.object(node.meta.view, "bucket", return_value=taken),
         patch("dwd.objects.notifications.sender.DROPPED") as dropped,

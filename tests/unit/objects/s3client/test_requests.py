@@ -14,7 +14,7 @@ from dwd.api.s3.core.sigv4 import read_claim, verify
 from dwd.api.s3.options import GatewayOptions
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.objects.s3client.bucket import HttpBucket
-from dwd.objects.s3client.core.address import ServerAddress, check_endpoint
+from dwd.objects.s3client.core.address import ServerAddress, normalize_endpoint
 from dwd.objects.s3client.core.requests import Keys, Request, Signer
 from dwd.objects.s3client.credentials import FixedCredentials
 from dwd.objects.s3client.server import Server
@@ -40,7 +40,7 @@ TEXT = st.text(st.characters(exclude_categories=["Cs"]), min_size=1, max_size=20
     ],
 )
 def test_bucket_is_found_in_path_or_host(place: ServerAddress, bucket: str, base: tuple[str, str]) -> None:
-    assert place.url_parts(bucket) == base
+    assert place.origin_and_path(bucket) == base
 
 
 @pytest.mark.parametrize(
@@ -52,7 +52,7 @@ def test_bucket_is_found_in_path_or_host(place: ServerAddress, bucket: str, base
     ],
 )
 def test_endpoint_has_one_form(text: str, endpoint: str) -> None:
-    assert check_endpoint(text) == endpoint
+    assert normalize_endpoint(text) == endpoint
 
 
 @pytest.mark.parametrize(
@@ -69,7 +69,7 @@ def test_endpoint_has_one_form(text: str, endpoint: str) -> None:
 )
 def test_endpoint_is_refused_without_showing_what_may_be_a_secret(text: str) -> None:
     with pytest.raises(InvalidArgument) as caught:
-        check_endpoint(text)
+        normalize_endpoint(text)
     assert "secret" not in str(caught.value)
 
 

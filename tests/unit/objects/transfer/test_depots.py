@@ -345,7 +345,7 @@ async def test_healing_asks_no_device_for_blocks_there_and_lets_old_layouts_go(t
     assert {one.stored.layout_epoch for one in page.blocks} == {newest}
     assert len(queue) == 0
     (state,) = await recount.fetch_block_states([page.blocks[0].stored], verify=True, deadline=soon())
-    assert state.redundant
+    assert state.is_fully_redundant
     assert await get(tiered, "k") == DATA
 
 

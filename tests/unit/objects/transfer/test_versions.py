@@ -14,7 +14,7 @@ from uuid import uuid4
 import pytest
 
 from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied, Unavailable
-from dwd.base.ids import stamp_of
+from dwd.base.ids import stamp_from_unix_ms
 from dwd.base.versions import Origin
 from dwd.objects.s3client.bucket import HttpBucket
 from dwd.objects.s3client.core.address import ServerAddress
@@ -64,7 +64,7 @@ class Site:
         node, version = self.world.node, str(uuid4())
         source = ListedVersion(key=key, version=version, modified_unix_ms=at_ms)
         copy = VersionCopy(
-            source=source, origin=Origin(version=version, stamp=stamp_of(at_ms)), there=None, is_copied=False
+            source=source, origin=Origin(version=version, stamp=stamp_from_unix_ms(at_ms)), there=None, is_copied=False
         )
         own = OwnVersions(node.context, node.service, "old")
         await (own.put_marker(copy) if body is None else own.bucket_at_version(copy).put(key, Given(body)))
@@ -392,5 +392,5 @@ async def test_import_is_refused_where_versions_or_locks_would_be_lost(site: Sit
 
 def test_versions_of_the_same_second_keep_their_order() -> None:
     listed = [ListedVersion(key="k", version=name, modified_unix_ms=5_000, latest=name == "c") for name in "bca"]
-    planned = [(one.source.version, one.origin.stamp - stamp_of(5_000)) for one in plan_key(listed, [])]
+    planned = [(one.source.version, one.origin.stamp - stamp_from_unix_ms(5_000)) for one in plan_key(listed, [])]
     assert planned == [("c", 2), ("b", 1), ("a", 0)]

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from dwd.base.errors import InvariantViolation
-from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, Stamp, Term, stamp_of
+from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, Stamp, Term, stamp_from_unix_ms
 from dwd.raft.core.messages import Append, Heartbeat
 from dwd.raft.core.node import Node
 from dwd.raft.core.options import NodeOptions
@@ -131,7 +131,7 @@ def test_stamps_rise_when_the_clock_stands_or_goes_back() -> None:
     leader.propose([(ProposalId(1), b"a"), (ProposalId(2), b"b")], unix_ms=1000)
     leader.propose([(ProposalId(3), b"c")], unix_ms=10)
     stamps = [e.stamp for e in leader.take_effects().entries]
-    assert stamps == [stamp_of(1000), stamp_of(1000) + 1, stamp_of(1000) + 2]
+    assert stamps == [stamp_from_unix_ms(1000), stamp_from_unix_ms(1000) + 1, stamp_from_unix_ms(1000) + 2]
 
 
 def test_proposals_are_refused_as_busy_when_too_much_is_not_committed() -> None:

@@ -14,7 +14,7 @@ from dwd.base.ids import LogIndex, NodeId, ReplicaId, Stamp, Term
 from dwd.raft.core.configuration_codec import decode_configuration, encode_configuration
 from dwd.raft.core.log_view import LogView, total_bytes
 from dwd.raft.core.options import NodeOptions
-from dwd.raft.core.quorum import agreed_index, majority
+from dwd.raft.core.quorum import compute_majority_index, majority
 from dwd.raft.core.types import EMPTY_SNAPSHOT, Configuration, Entry, EntryKind, Member, MemberRole
 
 
@@ -26,7 +26,7 @@ def entry(index: int, term: int, size: int = 0) -> Entry:
 
 @given(st.lists(st.integers(0, 50), min_size=1, max_size=9))
 def test_agreed_index_is_the_highest_on_a_majority_when_counted(matches: list[int]) -> None:
-    agreed = agreed_index(matches)
+    agreed = compute_majority_index(matches)
     assert sum(1 for match in matches if match >= agreed) >= majority(len(matches))
     assert sum(1 for match in matches if match > agreed) < majority(len(matches))
 

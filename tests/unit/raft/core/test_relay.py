@@ -13,7 +13,7 @@ import pytest
 from dwd.base.errors import SafetyRefused
 from dwd.base.ids import LogIndex, NodeId, ReplicaId, Term
 from dwd.raft.core.messages import Append, Heartbeat, Message, ReadReply, ReadRequest, SnapshotOffer
-from dwd.raft.core.tree import levels_below
+from dwd.raft.core.tree import list_descendants_by_level
 from dwd.raft.core.types import (
     EMPTY_SNAPSHOT,
     NO_REPLICA,
@@ -60,10 +60,10 @@ def behind(many: Many) -> set[int]:
 @pytest.mark.parametrize(("count", "fan_out"), [(1, 2), (14, 2), (46, 16), (995, 16)])
 def test_every_learner_has_one_parent_of_a_lower_id(count: int, fan_out: int) -> None:
     learners = [ReplicaId(number) for number in range(1, count + 1)]
-    children = {root: [*levels_below(learners, root, fan_out), ()][0] for root in (NO_REPLICA, *learners)}
+    children = {root: [*list_descendants_by_level(learners, root, fan_out), ()][0] for root in (NO_REPLICA, *learners)}
     assert sorted(child for some in children.values() for child in some) == learners
     assert all(len(some) <= fan_out and all(child > root for child in some) for root, some in children.items())
-    assert [one for level in levels_below(learners, NO_REPLICA, fan_out) for one in level] == learners
+    assert [one for level in list_descendants_by_level(learners, NO_REPLICA, fan_out) for one in level] == learners
 
 
 def test_leader_feeds_everybody_when_the_group_is_at_the_threshold() -> None:

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from dwd.base.errors import DwError, InvariantViolation, NoSpace, NotFound, StorageFailed
-from dwd.base.ids import GroupId, LogIndex, ReplicaId, Term, stamp_of
+from dwd.base.ids import GroupId, LogIndex, ReplicaId, Term, stamp_from_unix_ms
 from dwd.base.units import KIB, MIB
 from dwd.raft.core.types import HardState
 from dwd.raft.log.records import FRAME_ENTRIES_BYTES, decode_write, encode_write, split_write
@@ -283,7 +283,7 @@ async def test_unwritten_space_is_returned_when_the_log_opens_on_a_full_disk() -
 async def test_quiet_group_must_compact_when_its_segment_is_a_day_old() -> None:
     def write_at(hour: int, group: int, index: int) -> LogWrite:
         write = entries(group, index, 1, size=30 * KIB)
-        return replace(write, entries=(replace(write.entries[0], stamp=stamp_of(hour * 3_600_000)),))
+        return replace(write, entries=(replace(write.entries[0], stamp=stamp_from_unix_ms(hour * 3_600_000)),))
 
     bench = Bench()
     log = await bench.open()

@@ -37,8 +37,8 @@ class Home:
 
         async def obey() -> None:
             self.obeyed += 1
-            if made.order is not None:
-                await made.commit(made.order)
+            if made.pending_order is not None:
+                await made.commit(made.pending_order)
 
         made.set_callbacks(holds=lambda: self.holding, obey=obey, on_fenced=self.ended.append)
         return made
@@ -85,7 +85,7 @@ async def test_survivor_that_hears_the_new_epoch_first_carries_its_order_out(tmp
     home = Home(tmp_path)
     await home.open().store_order(order())
     epochs = home.open()
-    assert epochs.order == order()
+    assert epochs.pending_order == order()
     assert await epochs.check_peer_epoch(PEER, LATER) is EpochAction.ACCEPT
     assert (home.obeyed, home.ended, epochs.current, epochs.last_executed_order) == (1, [], LATER, order())
     assert home.open().last_executed_order == order()
@@ -105,7 +105,7 @@ async def test_order_is_refused_when_it_begins_at_another_epoch(tmp_path: Path) 
         await epochs.store_order(order(start=5))
     await epochs.store_order(order())
     await epochs.store_order(order(epoch=LATER + 1))
-    assert epochs.order == order(epoch=LATER + 1), "nobody acted on the first: a newer one takes its place"
+    assert epochs.pending_order == order(epoch=LATER + 1), "nobody acted on the first: a newer one takes its place"
 
 
 @pytest.mark.parametrize(

@@ -42,7 +42,7 @@ async def test_both_sides_are_shown_and_a_stale_decision_is_refused(world: World
         assert b"".join([part.chunk async for part in call(eu, "GetConflictSide", key="k", current=current)]) == data
 
     row = await read_current_bucket(us.parts.objects, BUCKET, deadline=soon())
-    record = await inbox.find(us.meta, BUCKET, "k", None, deadline=soon())
+    record = await inbox.find_conflict(us.meta, BUCKET, "k", None, deadline=soon())
     await us.put("k", b"won", headers=ObjectHeaders(user={"by": "bob"}))
     with pytest.raises(Conflict, match="was changed"):
         await call(us, "ResolveConflict", key="k", seen=shown.seen, keep="loser")
@@ -101,8 +101,8 @@ async def test_version_that_a_decision_writes_is_retained_as_its_tags_ask(world:
     eu, us = world.sites
     await clash(world, (eu, "k", b"lost"), (us, "k", b"won"), headers=ObjectHeaders(tags={"kind": "chart"}))
     classifier = Classifier(us.parts.objects)
-    await classifier.label(BUCKET, Selector(tag=("kind", "chart")), DataClass.INTERNAL, lower=False)
-    await classifier.retain(BUCKET, Retention(data_class=DataClass.INTERNAL, seconds=86_400), shorten=False)
+    await classifier.set_label(BUCKET, Selector(tag=("kind", "chart")), DataClass.INTERNAL, lower=False)
+    await classifier.set_retention(BUCKET, Retention(data_class=DataClass.INTERNAL, seconds=86_400), shorten=False)
     moved = (await call(us, "ResolveConflict", key="k", keep="both")).new_key
     assert (await us.objects.head(USER, BUCKET, moved, deadline=soon())).lock.mode is LockMode.COMPLIANCE
 

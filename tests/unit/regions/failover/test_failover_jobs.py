@@ -450,6 +450,6 @@ async def test_a_region_stays_closed_while_its_changes_are_refused(
         assert not await waivers.is_waived(eu.parts.failover, replace(own(eu), epoch=own(eu).epoch + 1))
     else:
         await us.meta.control(SetQuota(holder=Holder.BUCKET, name=BUCKET, quota=Quota(bytes=500)), deadline=soon())
-        await dead_letters.retry(eu.meta, BUCKET, us.region.number, force=False, deadline=soon())
+        await dead_letters.retry_dead_letters(eu.meta, BUCKET, us.region.number, force=False, deadline=soon())
     await opens(eu)
     assert await us.get("large") == (None if waived else bytes(100))

@@ -99,8 +99,8 @@ def test_the_hourly_limit_is_reported_until_it_ends() -> None:
     config = FederationConfig(
         identity=EU.cluster, revision=1, regions=(EU, US, AP), failovers=(record,), auto_failover_seconds=30
     )
-    assert "one an hour" in next(obstacles.check_automatic(TO_US, config, None, 3_599_000)).problem
-    assert not list(obstacles.check_automatic(TO_US, config, None, 3_600_000))
+    assert "one an hour" in next(obstacles.check_auto_failover(TO_US, config, None, 3_599_000)).problem
+    assert not list(obstacles.check_auto_failover(TO_US, config, None, 3_600_000))
 
 
 def test_a_section_that_is_too_large_is_compared_as_a_whole() -> None:

@@ -12,7 +12,7 @@ from dwd.base.crdt.clock import dot_at
 from dwd.base.crdt.notes import UNEDITED, edit_notes
 from dwd.base.crdt.register import Register
 from dwd.base.errors import PermissionDenied, Unavailable
-from dwd.base.ids import RegionId, Stamp, stamp_of
+from dwd.base.ids import RegionId, Stamp, stamp_from_unix_ms
 from dwd.base.replication import REPLICATION
 from dwd.base.versions import NULL_VERSION, Lock, LockMode
 from dwd.meta.core.control.commands import CreateUser, DeleteUser
@@ -24,7 +24,7 @@ from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.regions import BUCKET, USER, World, federation
 from tests.support.fakes.virtual_time import EPOCH_MS
 
-DOT = dot_at(stamp_of(EPOCH_MS), RegionId(2))
+DOT = dot_at(stamp_from_unix_ms(EPOCH_MS), RegionId(2))
 EMPTY = Content(size=0, etag="e", modified=DOT)
 SOUND = Offered(slot=Slot(key="k", name=NULL_VERSION), register=Register(dot=DOT), vouched=DOT, content=EMPTY)
 

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from dwd.api.rest.core.problems import problem_of
+from dwd.api.rest.core.problems import build_problem_document
 from dwd.base.errors import InvalidArgument, OutcomeUnknown, Unavailable
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.versions import Versioning
@@ -107,7 +107,7 @@ async def test_a_write_stays_whole_when_its_quorum_fails(world: World, monkeypat
     for _ in range(2):
         with pytest.raises(OutcomeUnknown) as raised:
             await eu.objects.complete_upload(USER, BUCKET, "m", upload.upload_id, parts, deadline=soon())
-    assert "reached only eu" in problem_of(raised.value, "id", for_operator=False)["detail"]
+    assert "reached only eu" in build_problem_document(raised.value, "id", for_operator=False)["detail"]
     async with doors(world) as (door, _):
         refused(await door.call("PUT", "/bkt/k", data), 503, "reached only eu", "us: lost")
         world.wires.cut("eu", "us")

@@ -141,5 +141,8 @@ async def test_a_deleted_bucket_comes_back_without_the_objects_that_were_deleted
         await eu.parts.anti_entropy.compare(eu.region, us.region, Bookmark(), mend=True)
         assert await settled() == [None, b"y"]
         for force, expected in ((False, None), (True, b"x")):
-            assert await dead_letters.retry(us.meta, BUCKET, eu.region.number, force=force, deadline=soon()) == 1
+            assert (
+                await dead_letters.retry_dead_letters(us.meta, BUCKET, eu.region.number, force=force, deadline=soon())
+                == 1
+            )
             assert await settled() == [expected, b"y"]

@@ -12,7 +12,7 @@ import pytest
 from dwd.base.crdt.clock import dot_at
 from dwd.base.crdt.notes import edit_notes
 from dwd.base.errors import NotFound, Unavailable
-from dwd.base.ids import CONTROL_GROUP, RegionId, stamp_of
+from dwd.base.ids import CONTROL_GROUP, RegionId, stamp_from_unix_ms
 from dwd.base.regions import FederationConfig, RegionState
 from dwd.base.replication import REPLICATION, Replication, encode_replication
 from dwd.meta.core.control.commands import CreateUser, DeleteUser
@@ -135,7 +135,10 @@ async def test_a_write_stays_deleted_when_the_clock_was_set_back_before_the_copy
 @pytest.mark.parametrize(("unix_ms", "covered"), [(2_000, True), (2_500, True), (2_501, False)])
 def test_an_uptime_covers_a_last_write_that_the_clock_of_a_peer_has_pushed_past_its_end(unix_ms, covered) -> None:
     uptimes = (Uptime(from_unix_ms=1_000, until_unix_ms=2_000), Uptime(from_unix_ms=5_000, until_unix_ms=9_000))
-    assert Watermark(uptimes=uptimes, delivered=stamp_of(9_000)).covers(stamp_of(unix_ms)) is covered
+    assert (
+        Watermark(uptimes=uptimes, delivered=stamp_from_unix_ms(9_000)).proves_delivery(stamp_from_unix_ms(unix_ms))
+        is covered
+    )
 
 
 @in_two_regions

@@ -13,7 +13,7 @@ import pytest
 
 from dwd.api.admin.rpc import bucket_regions
 from dwd.base.errors import InvalidArgument, OutcomeUnknown, PermissionDenied, SafetyRefused, Unavailable
-from dwd.base.ids import stamp_of
+from dwd.base.ids import stamp_from_unix_ms
 from dwd.base.regions import Region, RegionState
 from dwd.base.strong_buckets import PactState
 from dwd.base.units import DAY_MS
@@ -95,7 +95,7 @@ async def test_nonsense_of_a_voter_chooses_nothing_and_spoils_no_other_key(
     await eu.put("d", b"1")
     await make_strong(world)
     await eu.put("k", b"1")
-    honest, future = handlers[AskToVote], stamp_of(CLOCK.unix_ms() + DAY_MS)
+    honest, future = handlers[AskToVote], stamp_from_unix_ms(CLOCK.unix_ms() + DAY_MS)
     silent = [VoterReply(granted=False)]
 
     async def refuse_once(sender: Region, request: AskToVote) -> object:

@@ -10,7 +10,7 @@ from prometheus_client.openmetrics import parser as openmetrics
 from prometheus_client.parser import text_string_to_metric_families
 from structlog.testing import capture_logs
 
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.exposition import PIECE_LINES, Form, render
 
@@ -23,7 +23,7 @@ def _own_registry(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def text(form: Form = Form.PROMETHEUS, *, packed: bool = False) -> bytes:
-    return b"".join(finish(render(form, gzip=packed)))
+    return b"".join(run_to_completion(render(form, gzip=packed)))
 
 
 def scraped() -> Samples:

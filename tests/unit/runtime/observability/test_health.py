@@ -14,8 +14,8 @@ def fine() -> str:
 
 def test_both_probes_pass_when_nothing_is_wrong() -> None:
     health = Health()
-    health.add_live("loop", fine)
-    health.add_ready("leader", fine)
+    health.add_liveness_check("loop", fine)
+    health.add_readiness_check("leader", fine)
     assert health.live().passed
     assert health.check_readiness().passed
     assert [result.name for result in health.check_readiness().results] == ["leader", "loop"]
@@ -24,8 +24,8 @@ def test_both_probes_pass_when_nothing_is_wrong() -> None:
 
 def test_node_stays_live_when_only_readiness_fails() -> None:
     health = Health()
-    health.add_live("loop", fine)
-    health.add_ready("leader", lambda: "no leader of group 1 for 3 s")
+    health.add_liveness_check("loop", fine)
+    health.add_readiness_check("leader", lambda: "no leader of group 1 for 3 s")
     assert health.live().passed
     report = health.check_readiness()
     assert not report.passed
@@ -35,7 +35,7 @@ def test_node_stays_live_when_only_readiness_fails() -> None:
 
 def test_node_is_not_ready_when_not_live() -> None:
     health = Health()
-    health.add_live("journal", lambda: "fdatasync failed")
+    health.add_liveness_check("journal", lambda: "fdatasync failed")
     assert not health.live().passed
     assert not health.check_readiness().passed
 
@@ -45,14 +45,14 @@ def test_check_fails_with_its_error_when_it_raises() -> None:
         raise KeyError("device")
 
     health = Health()
-    health.add_ready("devices", broken)
+    health.add_readiness_check("devices", broken)
     assert health.check_readiness().reasons == ("devices: the check itself failed: KeyError: 'device'",)
 
 
 def test_answer_follows_the_state_when_it_changes() -> None:
     reasons = ["starting"]
     health = Health()
-    health.add_ready("started", lambda: reasons[0])
+    health.add_readiness_check("started", lambda: reasons[0])
     assert not health.check_readiness().passed
     reasons[0] = ""
     assert health.check_readiness().passed
@@ -60,16 +60,16 @@ def test_answer_follows_the_state_when_it_changes() -> None:
 
 def test_name_is_refused_when_either_probe_has_it() -> None:
     health = Health()
-    health.add_live("loop", fine)
+    health.add_liveness_check("loop", fine)
     with pytest.raises(InvariantViolation):
-        health.add_ready("loop", fine)
+        health.add_readiness_check("loop", fine)
 
 
 def test_node_has_started_when_only_readiness_fails() -> None:
     health = Health()
-    health.add_ready("draining", lambda: "it drains")
+    health.add_readiness_check("draining", lambda: "it drains")
     assert health.check_startup().passed
-    health.add_started("control", lambda: "no quorum")
+    health.add_startup_check("control", lambda: "no quorum")
     assert health.live().passed
     assert health.check_startup().reasons == ("control: no quorum",)
     assert health.check_readiness().reasons == ("control: no quorum", "draining: it drains")

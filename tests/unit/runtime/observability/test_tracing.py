@@ -32,7 +32,7 @@ class Gateway:
         self.kept: list[Kept] = []
 
     def switch_on(self, share: float = 0.0) -> None:
-        sampling.install(Sampler(self._take, slow_seconds=1.0, share=share))
+        sampling.install_sampler(Sampler(self._take, slow_seconds=1.0, share=share))
 
     def serve(
         self, work: Callable[[], object] = tuple, *, seconds: float = 0.0, status: int = 200, size: int = 0
@@ -67,12 +67,12 @@ def gateway() -> Iterator[Gateway]:
     made = Gateway()
     made.switch_on()
     yield made
-    sampling.install(None)
+    sampling.install_sampler(None)
 
 
 def test_no_span_is_made_and_the_exemplar_names_the_request_when_tracing_is_off() -> None:
     begun = []
-    exemplar = Gateway().serve(lambda: begun.append(tracing.begin("objects.put")), seconds=5.0)
+    exemplar = Gateway().serve(lambda: begun.append(tracing.begin_span("objects.put")), seconds=5.0)
     assert begun == [None]
     assert exemplar == Exemplar(5.0, EPOCH_MS + 5_000, "AB01", "")
 
@@ -126,7 +126,7 @@ def test_spans_of_another_node_lie_within_the_asking_span_whatever_its_clock_say
             gateway.clock.advance(4.0)
             for encoded in (served.encode(), b"of a later version", b"[1]", b'["x",1e999,1e999,"",{},[]]'):
                 span.attach_remote_spans(encoded, node=2)
-        tracing.begin("blocks.fragment")
+        tracing.begin_span("blocks.fragment")
 
     gateway.serve(forward, seconds=1.0)
     assert gateway.spans() == [
@@ -144,13 +144,13 @@ def test_trace_is_bounded_and_takes_nothing_from_tasks_that_outlive_it(gateway: 
 
     def work() -> None:
         for _ in range(10_000):
-            tracing.begin("blocks.write")
+            tracing.begin_span("blocks.write")
 
     gateway.serve(work, status=500)
     root, *others = decode_spans(gateway.kept[0], "n1", {})
     assert (len(others), (root.attributes or {})["dwd.spans_dropped"]) == (tracing.SPANS_MAX, 10_000 - len(others))
     gateway.serve(lambda: inherited.append(contextvars.copy_context()))
-    assert inherited[0].run(tracing.begin, "blocks.write") is None
+    assert inherited[0].run(tracing.begin_span, "blocks.write") is None
 
 
 async def test_shared_work_is_in_the_trace_of_each_request_that_waits_for_it(gateway: Gateway) -> None:

@@ -7,7 +7,13 @@ from typing import Any
 
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.rpc.cluster_settings.in_use import CURRENT, check_on_nodes
-from dwd.api.admin.settings.names import format_scope, format_stored_value, require_scope, scope_named, setting_named
+from dwd.api.admin.settings.names import (
+    format_scope,
+    format_stored_value,
+    look_up_setting,
+    require_scope,
+    resolve_setting_scope,
+)
 from dwd.api.admin.settings.snapshot import read_snapshot
 from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.ids import stamp_ms
@@ -22,9 +28,9 @@ async def list_values(context: AdminContext, request: pb.ListClusterSettingsRequ
     """Lists the effective values of settings in the requested scope. Raises NotFound or InvalidArgument."""
     snapshot = await read_snapshot(context)
     stored = Texts(snapshot.texts())
-    scope = scope_named(context, node=request.node, bucket=request.bucket, region=request.region)
+    scope = resolve_setting_scope(context, node=request.node, bucket=request.bucket, region=request.region)
     if request.name:
-        settings = [setting_named(context, request.name)]
+        settings = [look_up_setting(context, request.name)]
         require_scope(settings[0], scope)
     else:
         settings = [setting for setting in CATALOGUE.values() if scope == CLUSTER or setting.per is scope.level]
@@ -38,12 +44,12 @@ async def list_values(context: AdminContext, request: pb.ListClusterSettingsRequ
 
 async def explain(context: AdminContext, request: pb.ExplainSettingRequest) -> pb.SettingExplanation:
     """Explains where a value comes from and which nodes use it. Raises NotFound or InvalidArgument."""
-    setting, snapshot = setting_named(context, request.name), await read_snapshot(context)
+    setting, snapshot = look_up_setting(context, request.name), await read_snapshot(context)
     stored = Texts(snapshot.texts())
-    scope = scope_named(context, node=request.node, bucket=request.bucket, region=request.region)
+    scope = resolve_setting_scope(context, node=request.node, bucket=request.bucket, region=request.region)
     require_scope(setting, scope)
     effective, *overridden = setting.layers(stored, scope)
-    nodes = await check_on_nodes(context, [setting.key_in(scope)], stored, snapshot.version)
+    nodes = await check_on_nodes(context, [setting.key_for_scope(scope)], stored, snapshot.version)
     reply = pb.SettingExplanation(
         setting=_describe_value(context, setting, scope, effective),
         affects=setting.affects,
@@ -54,7 +60,7 @@ async def explain(context: AdminContext, request: pb.ExplainSettingRequest) -> p
         ineffective=setting.ineffective(Values(stored, scope)) if setting.ineffective else "",
         in_effect=all(node.state == CURRENT for node in nodes),
         nodes=nodes,
-        tier=tier_name(TIER.of(stored)),
+        tier=tier_name(TIER.effective_value(stored)),
     )
     if last_change := snapshot.find_last_change(setting, scope):
         reply.since_unix_ms, reply.since_version = stamp_ms(last_change.changed), last_change.version
@@ -66,9 +72,9 @@ async def explain(context: AdminContext, request: pb.ExplainSettingRequest) -> p
 
 async def list_versions(context: AdminContext, request: pb.ListSettingVersionsRequest) -> pb.ListSettingVersionsReply:
     """Lists the history of setting changes. Raises NotFound for an unknown setting."""
-    name_filter = request.name and setting_named(context, request.name).name
+    name_filter = request.name and look_up_setting(context, request.name).name
     snapshot = await read_snapshot(context)
-    reply = pb.ListSettingVersionsReply(version=snapshot.version, oldest=snapshot.oldest)
+    reply = pb.ListSettingVersionsReply(version=snapshot.version, oldest=snapshot.oldest_version)
     for rows in snapshot.versions():
         moves = [
             pb.SettingMove(

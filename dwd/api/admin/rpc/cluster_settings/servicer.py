@@ -13,14 +13,14 @@ from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.rpc.cluster_settings import queries
 from dwd.api.admin.rpc.cluster_settings.in_use import CURRENT, check_on_nodes, report_local_values
 from dwd.api.admin.settings.changes import Plan, apply_plan, make_plan, parse_edit, plan_edits, plan_rollback
-from dwd.api.admin.settings.names import format_scope, require_scope, scope_named, setting_named
+from dwd.api.admin.settings.names import format_scope, look_up_setting, require_scope, resolve_setting_scope
 from dwd.api.admin.settings.snapshot import Snapshot
 from dwd.base.errors import InvalidArgument, Unavailable
 from dwd.base.policy import Policy, tier_name
 from dwd.base.settings.declaration import TIER
 from dwd.base.settings.proposal import Proposal
-from dwd.base.units import counted, first_few
-from dwd.blocks.placement.core.choice import Choice, choose
+from dwd.base.units import counted, join_first_few
+from dwd.blocks.placement.core.choice import Choice, choose_profile
 from dwd.blocks.placement.goals import policy_of
 from dwd.blocks.placement.settings import DEFAULT_PROFILE
 from dwd.meta.core.control.settings.commands import SettingEdit
@@ -72,7 +72,7 @@ class ClusterSettingsServicer(Servicer, settings_pb2_grpc.ClusterSettingsService
             expected=_get_expected_version(request),
         )
         reply = self._describe_plan(plan)
-        keys = [effect.setting.key_in(effect.scope) for effect in plan.proposal.effects()]
+        keys = [effect.setting.key_for_scope(effect.scope) for effect in plan.proposal.effects()]
         nodes = await check_on_nodes(self._context, keys, plan.proposal.after, version, catch_up=True)
         reply.version, reply.nodes = version, len(nodes)
         reply.pending.extend(node for node in nodes if node.state != CURRENT)
@@ -91,13 +91,15 @@ class ClusterSettingsServicer(Servicer, settings_pb2_grpc.ClusterSettingsService
         if request.wishes:
             return plan_edits(self._context, [self._parse_edit(requested) for requested in request.wishes], snapshot)
         rollback = request.rollback
-        name = rollback.name and setting_named(self._context, rollback.name).name
-        skip = {setting_named(self._context, skipped).name for skipped in rollback.skip}
+        name = rollback.name and look_up_setting(self._context, rollback.name).name
+        skip = {look_up_setting(self._context, skipped).name for skipped in rollback.skip}
         return plan_rollback(self._context, rollback.to if rollback.HasField("to") else None, name, skip, snapshot)
 
     def _parse_edit(self, requested: pb.SettingWish) -> SettingEdit:
-        setting = setting_named(self._context, requested.name)
-        scope = scope_named(self._context, node=requested.node, bucket=requested.bucket, region=requested.region)
+        setting = look_up_setting(self._context, requested.name)
+        scope = resolve_setting_scope(
+            self._context, node=requested.node, bucket=requested.bucket, region=requested.region
+        )
         require_scope(setting, scope)
         text = requested.value if requested.HasField("value") else None
         return parse_edit(setting, text, node=scope.node, bucket=scope.bucket, region=scope.region)
@@ -125,16 +127,16 @@ class ClusterSettingsServicer(Servicer, settings_pb2_grpc.ClusterSettingsService
 
 def describe_side_effects(context: AdminContext, proposal: Proposal) -> Iterator[str]:
     """Yields sentences that describe the side effects of a proposed change."""
-    tier = TIER.of(proposal.after)
+    tier = TIER.effective_value(proposal.after)
     for setting, wanted in proposal.find_overridden_defaults():
         show = setting.kind.show
         yield (
-            f"{setting.name} remains {show(setting.of(proposal.after))} because it is set explicitly; tier "
-            f"{tier_name(tier)} would use {show(wanted.value)}."
+            f"{setting.name} remains {show(setting.effective_value(proposal.after))} because it is set explicitly; "
+            f"tier {tier_name(tier)} would use {show(wanted.value)}."
         )
     for setting, why in proposal.find_newly_ineffective():
         yield f"{setting.name} is set but will have no effect: {why}."
-    if tier is not TIER.of(proposal.before):
+    if tier is not TIER.effective_value(proposal.before):
         yield from _describe_profile_changes(context, proposal)
 
 
@@ -144,13 +146,13 @@ def _get_expected_version(request: pb.SettingsChangeRequest) -> int | None:
 
 def _describe_profile_changes(context: AdminContext, proposal: Proposal) -> Iterator[str]:
     try:
-        domains = profiles.domains(context)
+        domains = profiles.get_failure_domains(context)
     except Unavailable:
         return
 
     def compare_profiles(policy: Policy) -> tuple[str, str]:
         before, after = (
-            _describe_choice(choose(policy, domains, TIER.of(settings)))
+            _describe_choice(choose_profile(policy, domains, TIER.effective_value(settings)))
             for settings in (proposal.before, proposal.after)
         )
         return before, after
@@ -158,8 +160,8 @@ def _describe_profile_changes(context: AdminContext, proposal: Proposal) -> Iter
     buckets: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
     for row in context.meta.view.buckets():
         buckets[compare_profiles(policy_of(row, proposal.after))].append(row.name)
-    described = {first_few(names, BUCKETS_NAMED): move for move, names in buckets.items()}
-    described["new buckets"] = compare_profiles(Policy(profile=DEFAULT_PROFILE.of(proposal.after)))
+    described = {join_first_few(names, BUCKETS_NAMED): move for move, names in buckets.items()}
+    described["new buckets"] = compare_profiles(Policy(profile=DEFAULT_PROFILE.effective_value(proposal.after)))
     lines = [
         f"New objects in {bucket_names} will be stored as {new} instead of {old}."
         for bucket_names, (old, new) in described.items()

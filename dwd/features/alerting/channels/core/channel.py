@@ -26,7 +26,7 @@ class Kind(Enum):
     WEBHOOK = "webhook"
 
     @property
-    def keeps_incidents(self) -> bool:
+    def tracks_incidents(self) -> bool:
         """Whether the vendor merges triggers by their dedup key, and sends its own reminders."""
         return self in {Kind.PAGERDUTY, Kind.OPSGENIE}
 

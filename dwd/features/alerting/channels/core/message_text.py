@@ -50,7 +50,7 @@ def headline(notification: Notification) -> str:
     return f"[{states.get(notification.action, notification.severity.title)}] {title}"
 
 
-def command_of(notification: Notification) -> str:
+def suggested_command(notification: Notification) -> str:
     """Returns the suggested command, or an empty string if the incident is resolved."""
     return "" if notification.action is Action.RESOLVE else notification.command
 

@@ -82,7 +82,7 @@ class Anomaly(SignalCondition):
             )
         instances, clear, doubts = [], [], []
         for labels, series in self.signal.series(readings, self.span).items():
-            result = score(series.values, self.season_seconds // self.span.step, self.spread_min)
+            result = compute_z_score(series.values, self.season_seconds // self.span.step, self.spread_min)
             if result is None:
                 reason = (
                     f"anomaly detection needs a current value, {SAMPLES_MIN} samples and {SEASONS_MIN} earlier seasons"
@@ -109,7 +109,7 @@ class Anomaly(SignalCondition):
         return f"{self.signal} is more than {self.z:g} deviations {side} its seasonal baseline (period {season})"
 
 
-def score(values: Sequence[float | None], period: int, spread_min: float) -> Score | None:
+def compute_z_score(values: Sequence[float | None], period: int, spread_min: float) -> Score | None:
     """Computes the z-score of the last value. `period` is the number of points per season.
 
     Returns None if the last value is missing or the history is too short.

@@ -128,7 +128,7 @@ class Absence:
         return (self.signal.query_over(), *self.expected.needs())
 
     def judge(self, readings: Readings) -> ConditionResult:
-        present, expected = self.signal.values(readings), self.expected.judge(readings)
+        present, expected = self.signal.latest_values(readings), self.expected.judge(readings)
         missing = (labels for labels in expected.holding if labels not in present)
         return ConditionResult(
             instances=tuple(Instance(labels=labels, value=1, explanation=f"{self.says}.") for labels in missing),

@@ -7,7 +7,7 @@ from enum import Enum
 from typing import assert_never
 
 from dwd.base.frozen import frozen
-from dwd.base.units import DAY_SECONDS, DAYS_FROM, first_few, format_bytes, format_duration
+from dwd.base.units import DAY_SECONDS, DAYS_FROM, format_bytes, format_duration, join_first_few
 from dwd.features.alerting.core.conditions.condition import ConditionResult, Instance, MissingData, Need, Readings
 from dwd.runtime.observability.query import NODE, NOW, Labels, Query, Read, Series, Span
 
@@ -75,7 +75,7 @@ class Signal:
     def series(self, readings: Readings, span: Span = NOW) -> dict[Labels, Series]:
         return {_to_alert_labels(result): result for result in readings.series[self.query_over(span)]}
 
-    def values(self, readings: Readings) -> dict[Labels, float]:
+    def latest_values(self, readings: Readings) -> dict[Labels, float]:
         """Returns the latest value of each series."""
         return {labels: series.last for labels, series in self.series(readings).items() if series.last is not None}
 
@@ -105,7 +105,7 @@ class Signal:
         by_node = NODE in self.query.by
         silent = readings.silent if by_node else readings.silent - readings.down
         for nodes, what in ((silent, "no response from"), (readings.unready, "metrics are still incomplete for")):
-            reason = f"{what} {first_few(sorted(nodes))}"
+            reason = f"{what} {join_first_few(sorted(nodes))}"
             if by_node:
                 yield from (MissingData(reason=reason, labels=((NODE, node),)) for node in sorted(nodes))
             elif nodes:

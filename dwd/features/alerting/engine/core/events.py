@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 
 from dwd.base import subjects
-from dwd.base.units import first_few, format_duration
+from dwd.base.units import format_duration, join_first_few
 from dwd.features.alerting.core.rule import Rule, Severity
 from dwd.features.alerting.engine.core.engine_state import Draft
 from dwd.features.alerting.engine.core.values import Alert, State
@@ -50,7 +50,7 @@ def subjects_of(alert: Alert) -> Iterator[str]:
 def _make_event(alerts: Sequence[Alert], rules: Mapping[str, Rule], by: str) -> events.RecordEvent:
     first, firing = alerts[0], alerts[0].state is State.FIRING
     if len(alerts) > 1:
-        names = first_few(dict.fromkeys(alert.rule for alert in alerts), 3)
+        names = join_first_few(dict.fromkeys(alert.rule for alert in alerts), 3)
         text = f"{len(alerts):,} alerts of {names} are {first.state}"
     else:
         lasted = f" after {format_duration(first.resolved_after_ms / 1000)}" if first.state is State.RESOLVED else ""

@@ -61,7 +61,7 @@ def update_incidents(draft: Draft, config: AlertContext) -> Work[None]:
     fired = {alert.number: alert for alert in draft.alerts.values() if alert.number and alert.rule in config.rules}
     unmuted: set[int] = set()
     for count, alert in enumerate(fired.values(), start=1):
-        if alert.state is State.FIRING and not muting.reason(alert):
+        if alert.state is State.FIRING and not muting.why_muted(alert):
             unmuted.add(alert.number)
         if not count % PIECE:
             yield
@@ -119,7 +119,7 @@ def _assign_to_incidents(draft: Draft, config: AlertContext, newcomers: Sequence
             rule=alert.rule,
             severity=alert.severity,
             policy=policy.name,
-            channels=policies.route(policy, alert, config.channels),
+            channels=policies.choose_channels(policy, alert, config.channels),
             labels=tuple(pair for pair in alert.labels if pair[0] in group_labels),
         )
         if group.channels and group not in unacknowledged and group not in joining:
@@ -139,7 +139,7 @@ def _assign_to_incidents(draft: Draft, config: AlertContext, newcomers: Sequence
 def _choose_incident(draft: Draft, config: AlertContext, group: Group, earlier: Sequence[Incident]) -> Incident | None:
     """Returns the incident that takes the new alerts of a group, or None while it is too soon to page again."""
     if latest := max(earlier, key=lambda incident: incident.number, default=None):
-        if not any(channel.kind.keeps_incidents and channel.name in latest.told for channel in config.channels):
+        if not any(channel.kind.tracks_incidents and channel.name in latest.told for channel in config.channels):
             return latest
         age_ms = draft.steady_ms - latest.opened_steady_ms
         if len(earlier) >= STORM_INCIDENTS and age_ms < STORM_PAGE_MS:
@@ -165,7 +165,7 @@ def _notify_channels(draft: Draft, config: AlertContext, incident: Incident, mem
     Channels that were already notified get the trigger again when an update or reminder is due.
     """
     policy = policy_of(incident, draft.policies, members[0])
-    due = policies.route(policy, members[0], config.channels, draft.steady_ms - incident.opened_steady_ms)
+    due = policies.choose_channels(policy, members[0], config.channels, draft.steady_ms - incident.opened_steady_ms)
     new = [name for name in due if name not in incident.told]
     notified = [channel for channel in config.channels if channel.name in incident.told]
     quiet_ms, updated = draft.steady_ms - incident.told_steady_ms, incident
@@ -176,7 +176,7 @@ def _notify_channels(draft: Draft, config: AlertContext, incident: Incident, mem
             replace(updated, grown=False, updates=incident.updates + 1),
         )
     elif quiet_ms >= policies.repeat_seconds(policy) * 1000:
-        repeats = [channel.name for channel in notified if policy.remind_seconds or channel.kind.keeps_incidents]
+        repeats = [channel.name for channel in notified if policy.remind_seconds or channel.kind.tracks_incidents]
     if not new and not repeats:
         return
     message = _build_message(draft, config, incident, members, Action.TRIGGER)

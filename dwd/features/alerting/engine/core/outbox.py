@@ -165,7 +165,7 @@ def retry(draft: Draft, names: Sequence[str], channel: str, *, by: str) -> list[
     return chosen
 
 
-def drop(draft: Draft, names: Sequence[str], channel: str, *, by: str) -> list[Delivery]:
+def drop_dead_letters(draft: Draft, names: Sequence[str], channel: str, *, by: str) -> list[Delivery]:
     """Deletes dead letters from the outbox, and returns them. Raises NotFound, InvalidArgument or Conflict."""
     named = _find_deliveries(draft, names, channel)
     for delivery in (delivery for delivery in named if names and not delivery.dead):

@@ -36,7 +36,9 @@ def policy_for(alert: Alert, ordered: Sequence[Policy]) -> Policy:
     return next(policy for policy in ordered if all_match(policy.matchers, labels))
 
 
-def route(policy: Policy, alert: Alert, channels: Sequence[Channel], waited_ms: int | None = None) -> tuple[str, ...]:
+def choose_channels(
+    policy: Policy, alert: Alert, channels: Sequence[Channel], waited_ms: int | None = None
+) -> tuple[str, ...]:
     """Returns the channels to notify once an incident is `waited_ms` old.
 
     If `waited_ms` is None, returns the channels of all escalation steps.

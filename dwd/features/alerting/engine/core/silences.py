@@ -51,7 +51,7 @@ class Muter:
             for inhibition in inhibits:
                 self._inhibitors.setdefault(inhibition.rule, []).append((inhibition.equal, firsts[inhibition.equal]))
 
-    def reason(self, alert: Alert) -> str:
+    def why_muted(self, alert: Alert) -> str:
         """Returns a short description of what mutes the alert, or an empty string."""
         labels = alert.all_labels() if self._silences else {}
         for silence in self._silences:

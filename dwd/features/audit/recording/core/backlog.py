@@ -76,7 +76,7 @@ class Backlog:
         batch.acts, batch.count, batch.size = [], 0, 0
         self._append(batch, encode_loss_event(batch.lost, batch.since_ms, "the node's spool was full"))
 
-    def release(self, batch: Batch) -> None:
+    def free_memory(self, batch: Batch) -> None:
         """Frees the memory of a batch that is closed and saved."""
         if batch.acts and batch.closed and batch.saved:
             self._held -= batch.size

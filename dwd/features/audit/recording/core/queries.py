@@ -56,7 +56,7 @@ class Query:
     target_prefix: str = ""
     newest_first: bool = False
 
-    def selects(self, event: AuditEvent) -> bool:
+    def matches(self, event: AuditEvent) -> bool:
         if event.at_ms < self.since_ms or 0 < self.until_ms <= event.at_ms:
             return False
         same = all(getattr(self, name) in ("", getattr(event, name)) for name in MATCHED)

@@ -62,7 +62,7 @@ def check_usage(usage: Usage, quota: int | None) -> tuple[Limit, str]:
     return Limit.NONE, ""
 
 
-def limit_of(shortages: Sequence[Shortage]) -> Limit:
+def choose_cluster_limit(shortages: Sequence[Shortage]) -> Limit:
     """Returns whose audited requests the cluster refuses, given the voters' space shortages.
 
     Authenticated callers are still served while only a minority of voters is full.

@@ -11,7 +11,7 @@ from dwd.net.middleware.request import Audit, Effect, Request
 _DELETING = frozenset({"bucket.empty", "class.dispose", "object.delete"})
 
 
-def record_job_first(middleware: Middleware, request: Request) -> Awaitable[None] | None:
+def record_job_start(middleware: Middleware, request: Request) -> Awaitable[None] | None:
     """Durably records a job's start before the job reads, writes or deletes in a bucket with strict auditing.
 
     This start event is the only record of the job's accesses. Raises Unavailable audit.unavailable.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dwd.base.formats.compliance import Framework
 from dwd.base.settings.declaration import Level, Setting, Stored
-from dwd.base.settings.frameworks import frameworks_of
+from dwd.base.settings.frameworks import enabled_frameworks
 from dwd.base.settings.kinds import OneOf
 from dwd.net.middleware.request import Audit
 
@@ -31,11 +31,11 @@ class Levels:
         self._stored: Stored | None = None
         self._known: dict[str, Audit] = {}
 
-    def of(self, stored: Stored, bucket: str) -> Audit:
+    def get_level(self, stored: Stored, bucket: str) -> Audit:
         """Returns the bucket's audit level under the `stored` settings. HIPAA and PCI force the strict level."""
         if stored is not self._stored or len(self._known) >= BUCKETS_KEPT_MAX:
             self._stored, self._known = stored, {}
         if (level := self._known.get(bucket)) is None:
-            forced = frameworks_of(stored, bucket) & _FAIL_CLOSED
-            level = self._known[bucket] = Audit.STRICT if forced else OBJECTS.of(stored, bucket=bucket)
+            forced = enabled_frameworks(stored, bucket) & _FAIL_CLOSED
+            level = self._known[bucket] = Audit.STRICT if forced else OBJECTS.effective_value(stored, bucket=bucket)
         return level

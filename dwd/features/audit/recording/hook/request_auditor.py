@@ -283,7 +283,7 @@ class RefusalCounts:
                 replace(event, request_id="", purpose="", before="", after="", detail="")
             )
             return None
-        for name, text in zip(NAMES, names_of(request), strict=True):
+        for name, text in zip(NAMES, extract_name_fields(request), strict=True):
             if (shared := getattr(common, name)) and shared != text:
                 counts.common = common = replace(common, **{name: ""})  # type: ignore[arg-type]
         return None
@@ -315,7 +315,7 @@ def outcome_of(request: Request) -> Outcome:
 
 
 def build_audit_event(request: Request, outcome: Outcome, at_ms: int) -> AuditEvent:
-    action, credential, certificate, bucket, target = names_of(request)
+    action, credential, certificate, bucket, target = extract_name_fields(request)
     return AuditEvent(
         at_ms=at_ms,
         kind=KINDS[request.effect],
@@ -337,7 +337,7 @@ def build_audit_event(request: Request, outcome: Outcome, at_ms: int) -> AuditEv
     )
 
 
-def names_of(request: Request) -> tuple[str, str, str, str, str]:
+def extract_name_fields(request: Request) -> tuple[str, str, str, str, str]:
     """Returns the request's action, credential, certificate, bucket and target, as its audit event records them."""
     return (
         action_of(request),

@@ -135,7 +135,7 @@ class Anchors:
         try:
             async with asyncio.timeout(CALL_SECONDS):
                 while row.relock_at is not None and isinstance(anchor, RemoteAnchor):
-                    row = replace(row, relock_at=await anchor.relock(row.years, row.relock_at), error="")
+                    row = replace(row, relock_at=await anchor.extend_locks(row.years, row.relock_at), error="")
         except TimeoutError:
             row = replace(row, error=f"{failure}: the request timed out" if row.relock_at == begun else "")
         except InvariantViolation:

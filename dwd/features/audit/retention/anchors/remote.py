@@ -54,7 +54,7 @@ class RemoteAnchor:
                 with suppress(ValueError):  # somebody keeps something else there
                     yield read_anchor(key)
 
-    async def relock(self, years: int, position: Position) -> Position | None:
+    async def extend_locks(self, years: int, position: Position) -> Position | None:
         """Extends the object locks on one page of roots, including roots from before an audit log restart.
 
         Returns the position of the next page, or None at the end.

@@ -25,7 +25,7 @@ def anchors_of(context: FeatureContext) -> Anchors:
     archive, reader = retention.archive, retention.history.reader
 
     def compute_lock_expiry() -> int:
-        return clock.unix_ms() + 1000 * years_to_seconds(archive.years())
+        return clock.unix_ms() + 1000 * years_to_seconds(archive.retention_years())
 
     def open_anchor(name: str, row: AnchorRow) -> Anchor:
         match row.kind:
@@ -53,7 +53,7 @@ def anchors_of(context: FeatureContext) -> Anchors:
             case _:
                 assert_never(row.kind)
 
-    return Anchors(meta=meta, reader=reader, clock=clock, opened=open_anchor, years=archive.years)
+    return Anchors(meta=meta, reader=reader, clock=clock, opened=open_anchor, years=archive.retention_years)
 
 
 def workers(context: FeatureContext) -> tuple[Anchors]:

@@ -17,7 +17,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from dwd.base.signatures import is_signed
+from dwd.base.signatures import is_valid_signature
 from dwd.features.backup.repository.core.damage import make_damaged_error, make_too_new_error
 
 FORMAT = 1
@@ -58,7 +58,7 @@ class RepositoryKey:
 
     def unseal(self, path: str, stored: bytes) -> bytes:
         # nosemgrep: unbounded-read - the box is authenticated first, so this key made the frame
-        return zstandard.decompress(self.decrypt(path, body_of(path, stored), context=path.encode()))
+        return zstandard.decompress(self.decrypt(path, strip_file_header(path, stored), context=path.encode()))
 
     def sign(self, path: str, stored: bytes) -> bytes:
         """Returns the bytes with their signature appended."""
@@ -70,14 +70,14 @@ class RepositoryKey:
 
 def verify_signed_file(public: bytes, path: str, stored: bytes) -> bytes:
     """Returns a signed file without its signature. Raises Corrupt, VersionRefused."""
-    _ = body_of(path, stored)
+    _ = strip_file_header(path, stored)
     signed, signature = stored[:-SIGNATURE_BYTES], stored[-SIGNATURE_BYTES:]
-    if not is_signed(public, signature, path.encode() + b"\0" + signed):
+    if not is_valid_signature(public, signature, path.encode() + b"\0" + signed):
         raise make_damaged_error(path, "is not signed with the repository's key")
     return signed
 
 
-def body_of(path: str, stored: bytes) -> memoryview:
+def strip_file_header(path: str, stored: bytes) -> memoryview:
     """Checks a file's magic number and format version, and returns the bytes after them.
 
     Raises Corrupt or VersionRefused.

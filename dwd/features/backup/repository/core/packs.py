@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from dwd.base.frozen import frozen
 from dwd.base.units import MIB
 from dwd.features.backup.repository.core.damage import make_damaged_error
-from dwd.features.backup.repository.core.keys import HEAD, TAG_BYTES, RepositoryKey, body_of
+from dwd.features.backup.repository.core.keys import HEAD, TAG_BYTES, RepositoryKey, strip_file_header
 from dwd.features.backup.repository.core.rows import join_fields, split_fields
 
 PACK_BYTES = 16 * MIB
@@ -43,9 +43,9 @@ def build_pack_header(key: RepositoryKey, boxes: Mapping[bytes, bytes], salt: by
     return path, HEAD + join_fields([key.encrypt(table, context=path.encode(), salt=salt)])
 
 
-def head_bytes(path: str, start: bytes) -> int:
+def parse_header_length(path: str, start: bytes) -> int:
     """Returns the length of a pack's header, given the pack's first bytes. Raises Corrupt or VersionRefused."""
-    length = int.from_bytes(body_of(path, start)[:4])
+    length = int.from_bytes(strip_file_header(path, start)[:4])
     if length > TABLE_BYTES_MAX:
         raise make_damaged_error(path)
     return _TABLE_AT + length
@@ -53,7 +53,7 @@ def head_bytes(path: str, start: bytes) -> int:
 
 def read_pack_table(key: RepositoryKey, path: str, head: bytes) -> list[BlobPlace]:
     """Reads the table of a pack. Raises Corrupt, VersionRefused."""
-    offset, places = head_bytes(path, head), []
+    offset, places = parse_header_length(path, head), []
     for entry in split_fields(key.decrypt(path, head[_TABLE_AT:offset], context=path.encode())):
         length = int.from_bytes(entry[:4])
         places.append(BlobPlace(blob=entry[4 + TAG_BYTES :], pack=path, offset=offset, length=length))

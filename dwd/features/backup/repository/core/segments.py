@@ -61,15 +61,15 @@ class ControlEntry:
 
 def shard_folder(policy: str, hold: int, shard: int) -> str:
     """Returns the folder of a shard's segments."""
-    return f"{hold_folder(policy, hold)}{shard:016x}/"
+    return f"{archive_folder_path(policy, hold)}{shard:016x}/"
 
 
 def control_folder(policy: str, hold: int) -> str:
     """Returns the folder of the archived control states."""
-    return f"{hold_folder(policy, hold)}control/"
+    return f"{archive_folder_path(policy, hold)}control/"
 
 
-def hold_folder(policy: str, hold: int) -> str:
+def archive_folder_path(policy: str, hold: int) -> str:
     """Returns the folder of the policy's archive with the number `hold`. Raises InvalidArgument."""
     if not re.fullmatch(_POLICY, policy):
         raise InvalidArgument(

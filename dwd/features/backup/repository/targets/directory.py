@@ -168,7 +168,7 @@ def _create(file: Path, pieces: Sequence[bytes], partial: Path) -> bool:
             stream.flush()
             os.fsync(stream.fileno())
         with suppress(FileExistsError):
-            portable.publish(draft, file)
+            portable.link_or_rename(draft, file)
             created = True
     finally:
         draft.unlink(missing_ok=True)

@@ -17,8 +17,8 @@ from dwd.features.backup.repository.targets.port import Target
 from dwd.features.backup.repository.targets.s3 import S3Target
 from dwd.net.http.tls import client_context
 from dwd.objects.s3client.bucket import HttpBucket
-from dwd.objects.s3client.core.address import AWS_REGION, ServerAddress, check_endpoint
-from dwd.objects.s3client.credentials import HostCredentials, host_keys
+from dwd.objects.s3client.core.address import AWS_REGION, ServerAddress, normalize_endpoint
+from dwd.objects.s3client.credentials import HostCredentials, read_host_credentials
 from dwd.objects.s3client.probe import MemoryFeatures
 from dwd.objects.s3client.server import Server
 from dwd.runtime.clock import SystemClock, SystemRng
@@ -45,7 +45,7 @@ def read_aws_config() -> tuple[str, ServerAddress, ssl.SSLContext | None]:
     getenv = os.environ.get
     profile = "" if keys_in_environment(os.environ) else getenv("AWS_PROFILE") or DEFAULT_PROFILE
     try:
-        keys = host_keys(profile)
+        keys = read_host_credentials(profile)
         authority = (
             client_context(read_keys(Path(bundle), required=True)) if (bundle := getenv("AWS_CA_BUNDLE")) else None
         )
@@ -56,4 +56,4 @@ def read_aws_config() -> tuple[str, ServerAddress, ssl.SSLContext | None]:
         raise InvalidArgument("remote.certificate", f"cannot read AWS_CA_BUNDLE: {error.strerror}") from error
     endpoint = getenv("AWS_ENDPOINT_URL_S3") or getenv("AWS_ENDPOINT_URL") or keys.endpoint
     region = getenv("AWS_REGION") or getenv("AWS_DEFAULT_REGION") or keys.region or AWS_REGION
-    return profile, ServerAddress(endpoint=endpoint and check_endpoint(endpoint), region=region), authority
+    return profile, ServerAddress(endpoint=endpoint and normalize_endpoint(endpoint), region=region), authority

@@ -12,7 +12,7 @@ from dwd.base.units import MIB
 FILE_BYTES_MAX = 512 * MIB
 
 
-def is_full(error: DwError) -> bool:
+def is_target_full(error: DwError) -> bool:
     """Returns whether the error means that a backup target is full.
 
     A target's errors name a file. Errors from the cluster's own disks do not.

@@ -72,7 +72,7 @@ class Chooser:
         self._spec = spec
         self._newest: SavedVersion | None = None
 
-    def take(self, saved: SavedVersion) -> Iterator[Item]:
+    def feed_version(self, saved: SavedVersion) -> Iterator[Item]:
         """Consumes one version, and yields the items whose selection is now decided."""
         name, which = saved.name, self._spec.versions
         if which is VersionChoice.CONFLICTS:
@@ -120,7 +120,7 @@ def fitted(item: Item, row: BucketRow, which: VersionChoice) -> Item:
     return replace(item, slot=slot, content=replace(item.content, lock=UNLOCKED))
 
 
-def check_name(item: Item, *, customers: bool) -> None:
+def check_destination_key(item: Item, *, customers: bool) -> None:
     """Checks that the version can be restored under its destination key. Raises InvalidArgument.
 
     `customers` says whether the version is encrypted with a customer-provided key (SSE-C), which forbids renaming.

@@ -8,7 +8,7 @@ from enum import StrEnum
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
-from dwd.base.ids import Stamp, stamp_ms, stamp_of
+from dwd.base.ids import Stamp, stamp_from_unix_ms, stamp_ms
 from dwd.base.units import format_instant
 from dwd.features.backup.core.saved import Scope
 
@@ -58,7 +58,7 @@ class RestoreSpec:
     """
 
     @property
-    def is_of_latest(self) -> bool:
+    def restores_latest(self) -> bool:
         return self.at is None and not self.backup
 
     def is_same_restore(self, other: RestoreSpec) -> bool:
@@ -118,7 +118,7 @@ def parse_at(text: str) -> Stamp | None:
         raise _invalid_argument(
             f"invalid time {text[:40]!r}: use `latest` or a time with a zone, like 2026-11-30T21:40:05Z"
         ) from None
-    return Stamp(stamp_of(unix_ms + 1) - 1)
+    return Stamp(stamp_from_unix_ms(unix_ms + 1) - 1)
 
 
 def format_stamp_time(stamp: Stamp) -> str:

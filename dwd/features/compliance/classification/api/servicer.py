@@ -19,7 +19,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.formats.classification import UNCLASSIFIED, Classification, Hold, Retention, parse_class
 from dwd.base.json_form import from_json
 from dwd.base.remarks import mask_secrets
-from dwd.base.units import first_few
+from dwd.base.units import join_first_few
 from dwd.features.compliance.classification.classifier import Change, Classifier
 from dwd.features.compliance.classification.core.changes import (
     Selector,
@@ -78,7 +78,7 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
     async def ReleaseLegalHold(self, request: pb.ReleaseLegalHoldRequest, context: Context) -> pb.ClassChanges:
         check_reason(request.reason)
         return await self._report_changes(
-            await self._classifier().release(request.name), request.reason, context, protects=False
+            await self._classifier().release_hold(request.name), request.reason, context, protects=False
         )
 
     async def PlanClassChange(self, request: pb.PlanClassChangeRequest, context: Context) -> pb.ClassChanges:
@@ -108,7 +108,7 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
             await proposals.close(proposal, dismissed_by=str(peer_of(context)))
             return pb.ClassChanges()
         selector = Selector(prefix=proposal.prefix)
-        changes = await self._classifier().label(proposal.bucket, selector, proposal.data_class, lower=False)
+        changes = await self._classifier().set_label(proposal.bucket, selector, proposal.data_class, lower=False)
         await proposals.close(proposal)
         return await self._report_changes(changes, f"proposal {proposal.name}", context)
 
@@ -133,7 +133,9 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
             check_reason(request.reason)
         named = request.label.data_class
         data_class = None if named == NO_CLASS else parse_class(named)
-        return await classifier.label(request.bucket, selector_of(request.label), data_class, lower=request.lower)
+        return await classifier.set_label(
+            request.bucket, parse_label_selector(request.label), data_class, lower=request.lower
+        )
 
     async def _set_retention(self, classifier: Classifier, request: pb.SetClassRetentionRequest) -> list[Change]:
         if request.shorten:
@@ -143,7 +145,7 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
             seconds=check_retention(request.seconds),
             everywhere=not request.bucket,
         )
-        return await classifier.retain(request.bucket, retention, shorten=request.shorten)
+        return await classifier.set_retention(request.bucket, retention, shorten=request.shorten)
 
     async def _place_hold(
         self, classifier: Classifier, request: pb.PlaceLegalHoldRequest, context: Context
@@ -193,7 +195,7 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
         replications = [view.replication(change.bucket) for change in changes if change.after.has_retention_or_hold]
         names = [peer.name for peer in federation.peers() if any(rule.is_stored_in(peer) for rule in replications)]
         warning = (
-            f"the data can still be deleted in {first_few(names)} until this change is replicated there, and "
+            f"the data can still be deleted in {join_first_few(names)} until this change is replicated there, and "
             "a partitioned region receives it only after it reconnects; check with `dwctl compliance classes` "
             "in each region"
         )
@@ -217,7 +219,7 @@ async def crypto_status(context: FeatureContext) -> pb.CryptoStanding:
     check_status.node, check_status.fips_mode = reported["node", "name"], reported["crypto", "fips"] == "true"
     check_status.ages.extend(
         pb.KeyAge(kind=age.kind, name=age.name, days=max(0, age.days), days_max=AGE_DAYS_MAX[age.kind])
-        for age in ages.oldest()
+        for age in ages.iter_oldest_ages()
     )
     return check_status
 
@@ -246,7 +248,7 @@ def _describe_process_crypto() -> pb.CryptoStanding:
     )
 
 
-def selector_of(label: pb.ClassLabel) -> Selector:
+def parse_label_selector(label: pb.ClassLabel) -> Selector:
     """Parses a label's prefix and tag. Raises InvalidArgument."""
     name, equals, value = label.tag.partition("=")
     if label.tag and not equals:

@@ -38,7 +38,7 @@ class CardScanner:
             self._tail, self._cut = window[-EDGE_BYTES:], self._cut or len(window) > EDGE_BYTES
         return ""
 
-    def skip(self) -> None:
+    def mark_gap(self) -> None:
         """Marks a gap in the stream. Digits next to it may belong to a longer number, so they are ignored."""
         self._tail, self._cut = b"", True
 

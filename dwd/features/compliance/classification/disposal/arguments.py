@@ -57,7 +57,7 @@ class Disposal:
         return self.data_class is not None and any(label.tag for label in classification.labels)
 
 
-def read_disposal(arguments: Mapping[str, str]) -> Disposal:
+def parse_disposal(arguments: Mapping[str, str]) -> Disposal:
     """Parses the arguments of a disposal job. Raises InvalidArgument."""
     if unknown := set(arguments) - _ARGUMENTS:
         message = f"unknown arguments for {KIND}: {', '.join(sorted(unknown))[:80]}"

@@ -7,7 +7,7 @@ from typing import Protocol
 
 from dwd.base.clock import Clock
 from dwd.base.errors import NotFound
-from dwd.base.formats.signed_reports import with_awaited_signature
+from dwd.base.formats.signed_reports import sign_report_body_async
 from dwd.base.frozen import frozen
 from dwd.base.reports.bodies import json_body
 from dwd.meta.core.fencing import Fence
@@ -68,7 +68,7 @@ class Certificate:
 
 async def certify(statement: Statement, signer: Signer, now_unix_ms: int) -> Certificate:
     body = json_body(statement, (await signer.public_key()).hex())
-    file = await with_awaited_signature(body, "json", signer.sign)
+    file = await sign_report_body_async(body, "json", signer.sign)
     return Certificate(job=statement.job, issued_unix_ms=now_unix_ms, text=file.decode())
 
 

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from dwd.base.errors import Busy, Conflict, DwError, InvalidArgument, StorageFailed
-from dwd.base.ids import BlockId, DeviceId, GroupId, Stamp, hex_id, stamp_of
+from dwd.base.ids import BlockId, DeviceId, GroupId, Stamp, hex_id, stamp_from_unix_ms
 from dwd.base.limits import BLOCK_COPY_SECONDS_MAX
 from dwd.base.units import counted
 from dwd.blocks.devices.purges import CLOCK_MARGIN_MS, Purging
@@ -41,7 +41,7 @@ def can_rewrite(listing: Listing, owners: Sequence[str]) -> bool:
     return all(listing.meta.version(group) >= ERASURE_VERSION for group in shards_of(listing, owners))
 
 
-async def find_names(listing: Listing, owners: Sequence[str], blocks: Sequence[BlockId]) -> set[BlockId]:
+async def find_original_block_ids(listing: Listing, owners: Sequence[str], blocks: Sequence[BlockId]) -> set[BlockId]:
     """Returns the original IDs of the blocks and bundle members that still exist in these buckets. Raises Busy."""
     names = set[BlockId]()
     for start in range(0, len(blocks), QUERY_PAGE_MAX):
@@ -54,7 +54,7 @@ async def find_names(listing: Listing, owners: Sequence[str], blocks: Sequence[B
 async def rewrite_bundles(job: RunningJob, listing: Listing, rewriter: BundleRewriter, owners: Sequence[str]) -> None:
     """Rewrites each bundle of these buckets that contains deleted data. Raises Busy, and read and write errors."""
     meta = listing.meta
-    newest = stamp_of(listing.clock.unix_ms() + CLOCK_MARGIN_MS)  # later ones were made without them
+    newest = stamp_from_unix_ms(listing.clock.unix_ms() + CLOCK_MARGIN_MS)  # later ones were made without them
     for owner in owners:
         for group in meta.holders(owner):
             after, last, tries = FROM_THE_START, None, 0
@@ -72,7 +72,7 @@ async def rewrite_bundles(job: RunningJob, listing: Listing, rewriter: BundleRew
                 await job.report()
 
 
-async def wait_for_drains(job: RunningJob, listing: Listing, owners: Sequence[str]) -> None:
+async def wait_for_block_release(job: RunningJob, listing: Listing, owners: Sequence[str]) -> None:
     """Waits until large deleted objects have released all their blocks to the garbage collector's queue."""
     for group in shards_of(listing, owners):
         while (await listing.meta.read_group(group, GetCounts(), deadline=listing.soon())).drains_waiting:

@@ -18,7 +18,7 @@ from dwd.base.formats.classification import CLASSIFICATION, Classification
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, Stamp, job_name
 from dwd.features.compliance.classification.disposal.arguments import Disposal
-from dwd.features.compliance.classification.disposal.erasure import can_rewrite, find_names
+from dwd.features.compliance.classification.disposal.erasure import can_rewrite, find_original_block_ids
 from dwd.meta.core.shard.queries import QUERY_PAGE_MAX, GetBlocks, GetObject
 from dwd.meta.core.shard.rows import ObjectRow, PlacedBlock, UploadRow
 from dwd.meta.jobs.kinds import RunningJob
@@ -153,7 +153,7 @@ class Stock:
 
     def should_delete(self, inventory: Inventory, row: ObjectRow | UploadRow) -> bool:
         """Returns whether the row is to be deleted. Raises as `covers` does."""
-        is_locked = isinstance(row, ObjectRow) and row.lock.protects(inventory.as_of_ms)
+        is_locked = isinstance(row, ObjectRow) and row.lock.forbids_deletion(inventory.as_of_ms)
         return self.covers(inventory, row) and not is_locked
 
     async def select_versions(self, inventory: Inventory, page: Page) -> list[ObjectRow]:
@@ -174,11 +174,13 @@ class Stock:
         covered = await self.select_versions(inventory, page)
         if self._disposal.depends_on_tags(self._classification()):
             inventory, covered = await self._add_older_versions(inventory, page, covered)
-        to_delete = [row for row in covered if not row.lock.protects(inventory.as_of_ms)]
+        to_delete = [row for row in covered if not row.lock.forbids_deletion(inventory.as_of_ms)]
         locations = await self._locate_blocks(to_delete, room := BLOCKS_MAX - inventory.blocks)
         blocks, owners = sorted(locations.blocks)[:room], sorted(locations.owners)
         named = can_rewrite(self._listing, owners)
-        names = sorted(await find_names(self._listing, owners, sorted(locations.contents))) if named else []
+        names = (
+            sorted(await find_original_block_ids(self._listing, owners, sorted(locations.contents))) if named else []
+        )
         if named and len(names) < len(locations.contents):
             raise Busy("disposal.blocks_moved", "blocks were replaced or deleted during the inventory")
         lenders = sorted({*inventory.lenders, *locations.owners} - {self._listing.spec.bucket})
@@ -215,11 +217,11 @@ class Stock:
             if record.value.blocks:
                 yield tuple(map(BlockId, record.value.blocks))
 
-    async def count_copied(self, owners: Sequence[str]) -> int:
+    async def count_referenced_blocks(self, owners: Sequence[str]) -> int:
         """Returns how many of the recorded blocks and bundle members are still referenced."""
         count = 0
         async for record in self._noted.each(f"{self._name}/"):
-            count += len(await find_names(self._listing, owners, tuple(map(BlockId, record.value.names))))
+            count += len(await find_original_block_ids(self._listing, owners, tuple(map(BlockId, record.value.names))))
         return count
 
     async def clear(self) -> None:
@@ -245,7 +247,7 @@ class Stock:
             is_own, full = (row.key, row.version) in own, len(tagged) + len(older) >= room
             if is_own:
                 covered.append(row)
-                if not row.lock.protects(inventory.as_of_ms):
+                if not row.lock.forbids_deletion(inventory.as_of_ms):
                     key, unnoted = row.key, unnoted + full
                     tagged += [] if full else [_hash_version(row)]
             elif row.key == key and not row.marker:

@@ -29,7 +29,7 @@ from dwd.features.backup.core.saved import Scope
 from dwd.features.backup.restore.core.spec import KIND as RESTORE_KIND
 from dwd.features.backup.restore.core.spec import parse_spec
 from dwd.features.compliance.classification.disposal import erasure, proof
-from dwd.features.compliance.classification.disposal.arguments import KIND, Disposal, read_disposal
+from dwd.features.compliance.classification.disposal.arguments import KIND, Disposal, parse_disposal
 from dwd.features.compliance.classification.disposal.certificates import Certificates, Signer, Statement, certify
 from dwd.features.compliance.classification.disposal.inventory import Inventory, Stock
 from dwd.meta.core.control.events.commands import RecordEvent
@@ -210,8 +210,8 @@ class DisposalKind:
         owners = (listing.spec.bucket, *inventory.lenders)
         rewrites, before = erasure.can_rewrite(listing, owners), None
         while True:
-            await erasure.wait_for_drains(job, listing, owners)
-            copied = await stock.count_copied(owners) if rewrites else 0
+            await erasure.wait_for_block_release(job, listing, owners)
+            copied = await stock.count_referenced_blocks(owners) if rewrites else 0
             await listing.meta.refresh_view(deadline=listing.soon())
             if (now := (copied, erasure.shards_of(listing, owners))) == before:
                 break
@@ -301,7 +301,7 @@ class DisposalKind:
         return Certificates(self.objects.meta, self.objects.clock)
 
     def _read(self, arguments: Mapping[str, str]) -> tuple[Disposal, Listing]:
-        disposal = read_disposal(arguments)
+        disposal = parse_disposal(arguments)
         return disposal, Listing(meta=self.objects.meta, clock=self.objects.clock, spec=disposal.place)
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from dwd.base.ids import BlockId, DeviceId, hex_id
-from dwd.base.units import counted, first_few
+from dwd.base.units import counted, join_first_few
 from dwd.blocks.healing.recount import Recount
 from dwd.blocks.placement.topology import Topology
 from dwd.features.compliance.classification.disposal.erasure import shards_of
@@ -95,7 +95,7 @@ def describe_remaining(
     yield from backups
     if regions:
         yield (
-            f"These regions may have copies until they apply the deletion: {first_few(regions)}. They were "
+            f"These regions may have copies until they apply the deletion: {join_first_few(regions)}. They were "
             "not checked, and their volumes keep the data until compaction, which has no fixed date."
         )
     if inventory.inline:
@@ -130,12 +130,12 @@ def _describe_bytes_left(inventory: Inventory, traces: Traces) -> Iterator[str]:
         yield (
             "These devices store fragments of the bucket left by an interrupted write. They may contain the "
             "data until the orphan sweep and compaction remove them: "
-            f"{first_few(map(hex_id, sorted(traces.with_orphans)))}."
+            f"{join_first_few(map(hex_id, sorted(traces.with_orphans)))}."
         )
     if not inventory.bundles_rewritten:
         yield "Small-object bundles were not rewritten, because the upgrade to dwd 1.2 was not finalized."
     if traces.unpurged:
-        names = first_few(map(hex_id, sorted(traces.unpurged)))
+        names = join_first_few(map(hex_id, sorted(traces.unpurged)))
         yield f"These devices could not compact their volumes, which may contain the deleted data: {names}."
     if inventory.remote:
         yield f"A remote tier stored {counted(inventory.remote, 'block')}. This cluster cannot search its disks."
@@ -143,7 +143,8 @@ def _describe_bytes_left(inventory: Inventory, traces: Traces) -> Iterator[str]:
         yield f"The devices store {counted(traces.fragments, 'stray fragment')} until the next orphan sweep."
     if traces.silent:
         yield (
-            f"These devices did not respond and may store fragments: {first_few(map(hex_id, sorted(traces.silent)))}."
+            "These devices did not respond and may store fragments: "
+            f"{join_first_few(map(hex_id, sorted(traces.silent)))}."
         )
 
 

@@ -19,14 +19,14 @@ from dwd.base.errors import Busy, Conflict, DwError, NotFound
 from dwd.base.formats.compliance import CheckId, Framework, Scope
 from dwd.base.settings.frameworks import ENABLED
 from dwd.base.settings.proposal import Proposal, Texts
-from dwd.base.units import first_few
+from dwd.base.units import join_first_few
 from dwd.features.backup.context import dr_context
 from dwd.features.compliance.enforcement.core.catalogue import CHECKS, checks_of
 from dwd.features.compliance.enforcement.core.grants import Grant, GrantRole, Holder, Purpose
-from dwd.features.compliance.enforcement.core.history import NOBODY_LOOKED, CheckStatus, unassessed
+from dwd.features.compliance.enforcement.core.history import NOBODY_LOOKED, CheckStatus, not_assessed_status
 from dwd.features.compliance.enforcement.core.switches import SCOPES_MAX, Switches, describe_scope
 from dwd.features.compliance.enforcement.floors import find_unmet_floors
-from dwd.features.compliance.enforcement.guards import switches_of
+from dwd.features.compliance.enforcement.guards import get_enabled_frameworks
 from dwd.features.compliance.enforcement.verified_records import VerifiedRecords
 from dwd.features.compliance.wiring import compliance_context
 from dwd.features.context import FeatureContext
@@ -63,10 +63,10 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
     async def GetComplianceStatus(self, request: pb.ComplianceStatusRequest, context: Context) -> pb.ComplianceStatus:
         enabled, now = await self._read_enabled_scopes(), self._context.clock.unix_ms()
         by_scope = {
-            scope: tuple(unassessed(check, scope, NOBODY_LOOKED) for check in checks_of(scope.framework))
+            scope: tuple(not_assessed_status(check, scope, NOBODY_LOOKED) for check in checks_of(scope.framework))
             for scope in enabled
         }
-        by_scope |= {status.scope: status.current(now) for status in await self._assessor.store.statuses()}
+        by_scope |= {status.scope: status.statuses_at(now) for status in await self._assessor.store.statuses()}
         return _encode_status(check for scope in _filter_scopes(by_scope, request) for check in by_scope[scope])
 
     async def RunSelfTests(self, request: pb.ComplianceStatusRequest, context: Context) -> pb.ComplianceStatus:
@@ -78,7 +78,7 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
 
     async def SignIn(self, request: pb.SignInRequest, context: Context) -> pb.SignInReply:
         sessions, who = self._sessions, str(peer_of(context))
-        await sessions.sign_in(who, switches_of(self._context.meta.view).anywhere.get(CheckId.LOGOFF))
+        await sessions.sign_in(who, get_enabled_frameworks(self._context.meta.view).anywhere.get(CheckId.LOGOFF))
         return pb.SignInReply(who=who, idle_seconds=sessions.limit_ms // 1_000)
 
     async def AssignKey(self, request: pb.AssignKeyRequest, context: Context) -> pb.KeyHolder:
@@ -295,7 +295,7 @@ async def _find_unmet_prerequisites(context: FeatureContext, scope: Scope) -> As
     federation = context.meta.view.federation()
     if federation and (others := [region.name for region in federation.other_regions() if not region.witness]):
         needs = "TLS, key assignments and grants" if CheckId.UNIQUE_USER in checks else "TLS"
-        yield f"the framework also applies in {first_few(others)}, and each region needs its own {needs}"
+        yield f"the framework also applies in {join_first_few(others)}, and each region needs its own {needs}"
     for check in checks:
         # The baseline of the settings is taken only by enabling.
         if check is not CheckId.CHANGES and (finding := await parts.assessor.probe(check, scope)):

@@ -90,7 +90,10 @@ class AccessChecks:
         return answer.require(CheckId.LOGOFF, "a change from an idle operator session")
 
     async def verify_lockout(self, scope: Scope) -> str:
-        bucket, limit = await pick_test_bucket(self.view, scope), LIMITS[Detector.BRUTE_FORCE].of(self.view.topology())
+        bucket, limit = (
+            await pick_test_bucket(self.view, scope),
+            LIMITS[Detector.BRUTE_FORCE].effective_value(self.view.topology()),
+        )
         with self.canary.issue_temporary_keys(Persona.GRANTED, bucket) as keys, self.lockout_trial(keys.access_key):
             for _ in range(limit):
                 await self.canary.send(replace(keys, secret_key=NAME), bucket, read(), plain=self._lacks_tls)

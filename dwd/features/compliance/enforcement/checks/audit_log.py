@@ -67,7 +67,7 @@ class AuditChecks:
         return f"{proof}, and a read was logged as audit record {records[0].sequence}"
 
     async def verify_retention(self, scope: Scope) -> str:
-        years = RETENTION_YEARS.of(self.view.topology())
+        years = RETENTION_YEARS.effective_value(self.view.topology())
         if scope.framework is Framework.PCI:
             _ = (await plan_setting_change(self.canary, HOT_PERIOD, "89d")).require(
                 CheckId.AUDIT_RETENTION, "a hot period of 89 days"

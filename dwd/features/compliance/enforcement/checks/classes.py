@@ -17,8 +17,8 @@ from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome, encode_even
 from dwd.base.formats.classification import Classification, DataClass, Hold, Label
 from dwd.base.formats.compliance import CheckFinding, NotRefused, Scope, State
 from dwd.base.frozen import frozen
-from dwd.base.ids import LogIndex, stamp_of
-from dwd.features.compliance.classification.disposal.arguments import read_disposal
+from dwd.base.ids import LogIndex, stamp_from_unix_ms
+from dwd.features.compliance.classification.disposal.arguments import parse_disposal
 from dwd.features.compliance.classification.disposal.job import require_no_hold
 from dwd.features.compliance.classification.write_screen import CARD_NUMBER, UNCLASSIFIED, require_class, write_rules_of
 from dwd.features.compliance.enforcement.checks.buckets import buckets_of, pick_test_bucket
@@ -92,8 +92,8 @@ class ClassChecks:
     async def verify_disposal(self, scope: Scope) -> str:
         bucket = await pick_test_bucket(self.view, scope)
         with expect_refusal("a disposal without a reason", "classification.reason"):
-            read_disposal({"bucket": bucket})
-        spec = read_disposal({"bucket": bucket, "class": DataClass.PHI, "reason": "canary"})
+            parse_disposal({"bucket": bucket})
+        spec = parse_disposal({"bucket": bucket, "class": DataClass.PHI, "reason": "canary"})
         held = replace(self.view.classification(bucket), holds=(Hold(name="canary", data_class=DataClass.PHI),))
         with expect_refusal("the disposal of a class under legal hold", "disposal.held"):
             require_no_hold(spec, held)
@@ -183,7 +183,7 @@ def _make_test_version(bucket: str, label: Label, now_unix_ms: int) -> ObjectRow
         key=label.prefix + self_test_key(),
         size=0,
         etag="",
-        modified=stamp_of(now_unix_ms),
+        modified=stamp_from_unix_ms(now_unix_ms),
         changed=LogIndex(0),
         headers=encode_headers(ObjectHeaders(tags=_tags(label))),
         checksum="",

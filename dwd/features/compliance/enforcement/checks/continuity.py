@@ -10,7 +10,7 @@ from dwd.base.ids import stamp_ms
 from dwd.base.slo.objectives import Indicator
 from dwd.base.units import DAY_MS
 from dwd.features.backup.capture.policy_cursors import policy_cursors
-from dwd.features.backup.catalogue.entries import Depth, Outcome, verify_results
+from dwd.features.backup.catalogue.entries import Depth, Outcome, verification_records
 from dwd.features.backup.context import DrContext
 from dwd.features.compliance.enforcement.checks.audit_log import plan_setting_change
 from dwd.features.compliance.enforcement.core.catalogue import violation
@@ -36,7 +36,9 @@ class ContinuityChecks:
 
     async def probe_backups(self, scope: Scope) -> CheckFinding | None:
         """Returns a violation unless some policy for the scope has a recent, verified backup."""
-        findings = [self._check_policy(name, repo) for name, repo in self.safeguards.policies_of(scope.bucket)]
+        findings = [
+            self._check_policy(name, repo) for name, repo in self.safeguards.backup_policies_covering(scope.bucket)
+        ]
         if not findings:
             return violation(
                 f"no backup policy covers {describe_scope(scope)}", "create one with `dwctl backup policy set`"
@@ -45,12 +47,12 @@ class ContinuityChecks:
 
     async def verify_backups(self, scope: Scope) -> str:
         """Tests that removing the last backup policy is refused. The call is only checked, never executed."""
-        names = [name for name, _ in self.safeguards.policies_of(scope.bucket)]
+        names = [name for name, _ in self.safeguards.backup_policies_covering(scope.bucket)]
         answer = await self.canary.call("Backups/RemoveBackupPolicy", {"name": _require_first(names)})
         return answer.require(CheckId.BACKUPS, "removing the last backup policy")
 
     async def probe_drills(self, _scope: Scope) -> CheckFinding | None:
-        scheduled, last = self.safeguards.drills(), Archive(self.dr).verdicts()
+        scheduled, last = self.safeguards.list_scheduled_drills(), Archive(self.dr).latest_results()
         if not scheduled:
             return violation("no drill is scheduled", "schedule one with `dwctl drill schedule`")
         for name in scheduled:
@@ -62,7 +64,9 @@ class ContinuityChecks:
         return None
 
     async def verify_drills(self, _scope: Scope) -> str:
-        answer = await self.canary.call("Drills/ScheduleDrill", {"scenario": _require_first(self.safeguards.drills())})
+        answer = await self.canary.call(
+            "Drills/ScheduleDrill", {"scenario": _require_first(self.safeguards.list_scheduled_drills())}
+        )
         return answer.require(CheckId.DRILLS, "removing the last drill schedule")
 
     async def probe_availability(self, scope: Scope) -> CheckFinding | None:
@@ -88,7 +92,7 @@ class ContinuityChecks:
             return violation(f"policy {policy} has no backup from the last month", f"run `dwctl backup run {policy}`")
         results = {
             entry.name: entry.value
-            for entry in verify_results(self.dr, repo).read_local(view)
+            for entry in verification_records(self.dr, repo).read_local(view)
             if entry.name in set(Depth)
         }
         hint = f"run `dwctl backup verify {repo} --depth content`"

@@ -47,7 +47,7 @@ class CryptoChecks:
         return await asyncio.to_thread(self._try_algorithms)
 
     async def probe_key_age(self, _: Scope) -> CheckFinding | None:
-        for age in self.ages.oldest():
+        for age in self.ages.iter_oldest_ages():
             if age.too_old:
                 return _make_age_violation(age)
         return self.elsewhere(CheckId.KEY_AGE)

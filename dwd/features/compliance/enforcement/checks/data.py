@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dwd.base.formats.compliance import CheckFinding, CheckId, Scope, State
 from dwd.base.frozen import frozen
 from dwd.base.ids import job_name
-from dwd.base.units import first_few
+from dwd.base.units import join_first_few
 from dwd.features.compliance.enforcement.checks.access import read
 from dwd.features.compliance.enforcement.checks.buckets import buckets_of, pick_test_bucket
 from dwd.features.compliance.enforcement.checks.plaintext import PlaintextSearch
@@ -109,5 +109,5 @@ class DataChecks:
         others = [region.name for region in federation.other_regions() if not region.witness] if federation else []
         if not others or not self.view.shared_bucket_id(bucket):
             return None
-        why = f"{bucket} is also served in {first_few(others)}, and this region cannot verify enforcement there"
+        why = f"{bucket} is also served in {join_first_few(others)}, and this region cannot verify enforcement there"
         return CheckFinding(state=State.NOT_ASSESSED, why=why, hint="enable the framework in every region")

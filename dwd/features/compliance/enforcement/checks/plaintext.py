@@ -13,7 +13,7 @@ from dwd.base.formats.compliance import CheckFinding, NotRefused, Scope, State
 from dwd.base.frozen import frozen
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import DAY_MS, counted, format_time
-from dwd.features.compliance.enforcement.check_store import SEARCHES, folder_of
+from dwd.features.compliance.enforcement.check_store import SEARCHES, scope_record_prefix
 from dwd.features.compliance.enforcement.checks.buckets import buckets_of
 from dwd.features.compliance.enforcement.core.catalogue import violation
 from dwd.features.compliance.enforcement.core.plaintext import Search
@@ -43,7 +43,7 @@ class PlaintextSearch:
 
     async def probe(self, scope: Scope) -> CheckFinding | None:
         """Advances a running search by one step. If no search is running, it makes no remote call."""
-        known = self._records().read_local(self.objects.meta.view, folder_of(scope))
+        known = self._records().read_local(self.objects.meta.view, scope_record_prefix(scope))
         if not known or not known[0].value.is_running:
             return None
         search = await self._advance(scope, begin=False)
@@ -65,7 +65,7 @@ class PlaintextSearch:
         return f"a search of all {seen}, started {format_time(search.clean_ms)}, found no plaintext"
 
     async def _advance(self, scope: Scope, *, begin: bool) -> Search:
-        records, name = self._records(), folder_of(scope)
+        records, name = self._records(), scope_record_prefix(scope)
 
         async def attempt() -> Search:
             record: Kept[Search] | None = await records.find(name)

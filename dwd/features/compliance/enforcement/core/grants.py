@@ -12,7 +12,7 @@ from enum import StrEnum
 from dwd.base.escaping import quote_for_shell
 from dwd.base.formats.compliance import CheckId, Framework
 from dwd.base.frozen import frozen
-from dwd.base.units import DAY_MS, first_few
+from dwd.base.units import DAY_MS, join_first_few
 from dwd.features.compliance.enforcement.core.switches import refusal
 from dwd.net.middleware.request import OF_OBJECTS, Effect
 
@@ -138,13 +138,13 @@ def choose_grant(need: Need, grants: Sequence[Grant], emergencies: Callable[[], 
         held.append(grant)
     if covering:
         why = f"has no grant for the purpose {need.purpose[:32]!r} here" if need.purpose else "must state a purpose"
-        purposes = first_few(sorted({grant.purpose.value for grant in covering}))
+        purposes = join_first_few(sorted({grant.purpose.value for grant in covering}))
         where = "in the header x-dwd-purpose (psql: SET dwd.purpose; dwctl sql: --purpose)"
         hint = f"send one of {purposes} {where}, or use a key that was assigned for it"
         raise refusal(CheckId.PURPOSE, Framework.HIPAA, f"{need.person} {why}", hint=hint)
     ask = f"ask an admin to run `dwctl compliance grant add {quote_for_shell(need.person)} --bucket {need.bucket} ...`"
     if held:
-        have = first_few((f"{grant.role} of {grant.prefix or 'all keys'}" for grant in held), 3)
+        have = join_first_few((f"{grant.role} of {grant.prefix or 'all keys'}" for grant in held), 3)
         what = f"{need.person} is {have}, and is not allowed to {need.effect} this"
         raise refusal(CheckId.MINIMUM_NECESSARY, Framework.HIPAA, what, hint=f"a wider grant is required; {ask}")
     hint = f"{ask}; in an emergency, run `dwctl compliance break-glass open`"

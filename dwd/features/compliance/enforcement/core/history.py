@@ -81,23 +81,23 @@ class ScopeStatus:
     def marks(self) -> tuple[Mark, ...]:
         return tuple(Mark(check=status.check, state=status.state, why=status.why) for status in self.standings)
 
-    def current(self, now_ms: int) -> tuple[CheckStatus, ...]:
+    def statuses_at(self, now_ms: int) -> tuple[CheckStatus, ...]:
         """Returns the checks' statuses. If they are stale, all except violations become "not assessed"."""
         if not self.is_stale(now_ms):
             return self.standings
         return tuple(
             status
             if status.state is State.VIOLATED
-            else unassessed(status.check, self.scope, NOBODY_LOOKED, self.looked_ms)
+            else not_assessed_status(status.check, self.scope, NOBODY_LOOKED, self.looked_ms)
             for status in self.standings
         )
 
 
-def unassessed(check: CheckId, scope: Scope, why: str, since_ms: int = 0) -> CheckStatus:
+def not_assessed_status(check: CheckId, scope: Scope, why: str, since_ms: int = 0) -> CheckStatus:
     return CheckStatus(check=check, scope=scope, state=State.NOT_ASSESSED, since_ms=since_ms, why=why)
 
 
-def entries_between(old: ScopeStatus | None, new: ScopeStatus | None, now_ms: int) -> list[Entry]:
+def build_history_entries(old: ScopeStatus | None, new: ScopeStatus | None, now_ms: int) -> list[Entry]:
     """Returns the history entries for a change of status. None means "not enabled"."""
     gained = [Entry(at_ms=old.looked_ms + 1, gap=True)] if old is not None and old.is_stale(now_ms) else []
     if gained or old is None or new is None or old.marks() != new.marks():

@@ -7,7 +7,7 @@ from functools import cache
 
 from dwd.base.errors import PermissionDenied
 from dwd.base.formats.compliance import REFUSAL, CheckId, Framework, Scope
-from dwd.base.settings.frameworks import ENABLED, scope_of
+from dwd.base.settings.frameworks import ENABLED, parse_framework_key
 from dwd.base.settings.proposal import Texts
 from dwd.features.compliance.enforcement.core.catalogue import checks_of
 
@@ -26,8 +26,10 @@ class Switches:
 
     def __init__(self, texts: Mapping[str, str]) -> None:
         stored = Texts(texts)
-        named = dict.fromkeys(filter(None, map(scope_of, sorted(texts))))
-        self.scopes = tuple(scope for scope in named if ENABLED[scope.framework].of(stored, bucket=scope.bucket))
+        named = dict.fromkeys(filter(None, map(parse_framework_key, sorted(texts))))
+        self.scopes = tuple(
+            scope for scope in named if ENABLED[scope.framework].effective_value(stored, bucket=scope.bucket)
+        )
         self.anywhere = _collect_checks(frozenset(scope.framework for scope in self.scopes))
         self.cluster = _collect_checks(self.frameworks(""))
         self._buckets = {scope.bucket: _collect_checks(self.frameworks(scope.bucket)) for scope in self.scopes}
@@ -44,7 +46,7 @@ class Switches:
 
 
 def is_switch(key: str) -> bool:
-    return scope_of(key) is not None
+    return parse_framework_key(key) is not None
 
 
 def refusal(check: CheckId, framework: Framework | None, what: str, *, hint: str) -> PermissionDenied:

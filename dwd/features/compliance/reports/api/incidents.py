@@ -68,7 +68,7 @@ class IncidentsServicer(incidents_pb2_grpc.IncidentsServicer):
         return pb.GetIncidentReply(
             incident=_to_message(incident),
             about=timeline.about,
-            timeline=(pb.IncidentMoment(**asdict(entry)) for entry in timeline.timeline()),
+            timeline=(pb.IncidentMoment(**asdict(entry)) for entry in timeline.sorted_entries()),
             more_events=timeline.more_events,
         )
 

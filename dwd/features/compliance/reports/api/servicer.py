@@ -16,7 +16,7 @@ from dwd.base.formats.compliance import Framework, Scope
 from dwd.base.formats.signed_reports import FORMS
 from dwd.features.compliance.reports.builder import reports
 from dwd.features.compliance.reports.builder.reports import stream_evidence_package
-from dwd.features.compliance.reports.core.report import Origin, period_of
+from dwd.features.compliance.reports.core.report import Origin, resolve_report_period
 from dwd.features.context import FeatureContext
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.core.names import BUCKET_NAME
@@ -39,7 +39,7 @@ class AttestationServicer(attestation_pb2_grpc.AttestationServicer):
     async def ListControls(self, request: pb.ListControlsRequest, context: Context) -> pb.ListControlsReply:
         reply = pb.ListControlsReply()
         for name in [request.framework] if request.framework else Framework:
-            assessment = await reports.assess(self._context, _parse_scope(name, request.bucket))
+            assessment = await reports.assess_controls(self._context, _parse_scope(name, request.bucket))
             reply.frameworks.add(**await asyncio.to_thread(asdict, assessment))
         return reply
 
@@ -47,7 +47,7 @@ class AttestationServicer(attestation_pb2_grpc.AttestationServicer):
         self, request: pb.GetComplianceReportRequest, context: Context
     ) -> pb.GetComplianceReportReply:
         scope, origin = _parse_scope(request.framework, request.bucket), self._build_origin(context)
-        period = period_of(request.from_unix_ms, request.to_unix_ms, now_ms=origin.made_unix_ms)
+        period = resolve_report_period(request.from_unix_ms, request.to_unix_ms, now_ms=origin.made_unix_ms)
         if not FORMS.keys() >= set(request.formats):
             raise InvalidArgument("compliance.format", "unknown format", hint="use one of: json, html, pdf")
         async with self._reporting:
@@ -63,7 +63,7 @@ class AttestationServicer(attestation_pb2_grpc.AttestationServicer):
     ) -> AsyncIterator[pb.EvidencePiece]:
         frameworks = [_parse_scope(name, "").framework for name in dict.fromkeys(request.frameworks or Framework)]
         origin = self._build_origin(context)
-        period = period_of(request.from_unix_ms, request.to_unix_ms, now_ms=origin.made_unix_ms)
+        period = resolve_report_period(request.from_unix_ms, request.to_unix_ms, now_ms=origin.made_unix_ms)
         with self._reserve_package_slot():
             async with aclosing(
                 stream_evidence_package(self._context, frameworks, period, origin, self._reporting)

@@ -19,7 +19,7 @@ from dwd.features.audit.recording.core.queries import Query
 from dwd.features.audit.retention.full_log import FullLog
 from dwd.features.audit.retention.wiring import retention_context
 from dwd.features.compliance.enforcement.assessor import RETEST_MS, SELF_TEST, STATE_CHANGED, STATE_CONFIRMED
-from dwd.features.compliance.enforcement.check_store import CheckStore, folder_of
+from dwd.features.compliance.enforcement.check_store import CheckStore, scope_record_prefix
 from dwd.features.compliance.enforcement.core.catalogue import checks_of
 from dwd.features.compliance.enforcement.core.history import Entry, StatePeriod
 from dwd.features.compliance.reports.core.comparison import UNCONFIRMED, Change, compute_corrections
@@ -116,7 +116,7 @@ async def _read_events(
         page = await log.query(query, cursor=cursor)
         for event in (record.act for record in page.records):
             if event.action in actions and (not scope.bucket or event.bucket in {"", scope.bucket}):
-                folder = folder_of(replace(scope, bucket=event.bucket))
+                folder = scope_record_prefix(replace(scope, bucket=event.bucket))
                 before = event.before if event.action == STATE_CHANGED else None
                 for check, state in _parse_states(event).items():
                     into[folder, check].append(Change(at_ms=event.at_ms, after=state, before=before))

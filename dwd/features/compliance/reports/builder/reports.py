@@ -15,9 +15,9 @@ from dwd.base.formats.audit.events import Kind
 from dwd.base.formats.audit.records import Record
 from dwd.base.formats.compliance import Framework, Scope
 from dwd.base.formats.evidence_packages import TRAIL
-from dwd.base.formats.signed_reports import FORMS, with_awaited_signature
+from dwd.base.formats.signed_reports import FORMS, sign_report_body_async
 from dwd.base.reports.bodies import render_report_body
-from dwd.base.units import first_few, format_time
+from dwd.base.units import format_time, join_first_few
 from dwd.features.audit.recording.core.queries import Query
 from dwd.features.audit.retention.exports import export
 from dwd.features.audit.retention.wiring import retention_context
@@ -25,12 +25,12 @@ from dwd.features.compliance.enforcement.check_store import CheckStore
 from dwd.features.compliance.enforcement.core.switches import describe_scope
 from dwd.features.compliance.reports.builder.audited_history import read_audited_history
 from dwd.features.compliance.reports.builder.sources import SOURCES
-from dwd.features.compliance.reports.core.assessment import assessment_of, report_of
+from dwd.features.compliance.reports.core.assessment import build_assessment, build_period_report
 from dwd.features.compliance.reports.core.controls import Evidence
 from dwd.features.compliance.reports.core.forms import lay_out_report
 from dwd.features.compliance.reports.core.report import NOTICE, Assessment, Origin, Period, Report, Sample
 from dwd.features.compliance.reports.library import load_control_library
-from dwd.features.compliance.reports.package_writer import Member, member_of, stream_zip_package
+from dwd.features.compliance.reports.package_writer import Member, member_from_bytes, stream_zip_package
 from dwd.features.context import FeatureContext
 
 SAMPLES = 3
@@ -39,12 +39,12 @@ SEARCH_SECONDS = 5.0
 """The time limit for sampling one kind of evidence. A rare kind could otherwise scan years of the audit log."""
 
 
-async def assess(context: FeatureContext, scope: Scope) -> Assessment:
+async def assess_controls(context: FeatureContext, scope: Scope) -> Assessment:
     """Returns the current status of the controls."""
     store = CheckStore(meta=context.meta, clock=context.clock)
     enabled = [status.scope.bucket for status in await store.statuses(f"{scope.framework}/")]
     catalogues = await asyncio.to_thread(load_control_library)
-    return assessment_of(
+    return build_assessment(
         catalogues, scope.framework, _describe_scope(scope, enabled), await store.read_check_statuses(scope)
     )
 
@@ -54,12 +54,14 @@ async def build_compliance_report(context: FeatureContext, scope: Scope, period:
 
     If samples of some evidence cannot be read, the report says so.
     """
-    assessment, store = await assess(context, scope), CheckStore(meta=context.meta, clock=context.clock)
+    assessment, store = await assess_controls(context, scope), CheckStore(meta=context.meta, clock=context.clock)
     if not scope.bucket and (late := await _list_late_scopes(store, scope, period)):
-        assessment = replace(assessment, scope=f"{assessment.scope}; only partly covered: {first_few(late, 20)}")
+        assessment = replace(assessment, scope=f"{assessment.scope}; only partly covered: {join_first_few(late, 20)}")
     history = await read_audited_history(context, scope, period)
     samples = {evidence.name: await _samples(context, evidence.name, scope, period) for evidence in assessment.evidence}
-    draft = await asyncio.to_thread(report_of, assessment, history.spans, samples, period=period, origin=origin)
+    draft = await asyncio.to_thread(
+        build_period_report, assessment, history.spans, samples, period=period, origin=origin
+    )
     return replace(draft, notice=f"{draft.notice} {history.caveat}".rstrip())
 
 
@@ -71,7 +73,7 @@ async def render_signed_report(context: FeatureContext, made: Report, form: str)
     reader = retention_context(context).history.reader
     signer = (await reader.public_key()).hex()
     body = await asyncio.to_thread(lambda: render_report_body(made, lay_out_report(made, signer), form, signer))
-    return await with_awaited_signature(body, form, reader.sign)
+    return await sign_report_body_async(body, form, reader.sign)
 
 
 def _describe_scope(scope: Scope, enabled: Sequence[str]) -> str:
@@ -81,7 +83,7 @@ def _describe_scope(scope: Scope, enabled: Sequence[str]) -> str:
     if "" in enabled:
         return "the whole cluster"
     if enabled:
-        return f"only the bucket{'s' * (len(enabled) > 1)} {first_few(enabled, 20)}"
+        return f"only the bucket{'s' * (len(enabled) > 1)} {join_first_few(enabled, 20)}"
     return f"nothing, because {label} is not enabled"
 
 
@@ -181,7 +183,7 @@ async def _generate_members(
             framework_report = await build_compliance_report(context, Scope(framework=framework), period, origin)
             files = {form: await render_signed_report(context, framework_report, form) for form in FORMS}
         for form, content in files.items():
-            yield member_of(f"reports/{framework}.{form}", content)
+            yield member_from_bytes(f"reports/{framework}.{form}", content)
 
 
 async def _audit(context: FeatureContext, period: Period) -> AsyncGenerator[bytes, None]:

@@ -22,7 +22,7 @@ from dwd.features.compliance.reports.core.incidents import CLOSED
 from dwd.features.compliance.reports.core.report import Period, Sample
 from dwd.features.compliance.reports.core.reviews import Stage
 from dwd.features.compliance.reports.incidents import Incidents
-from dwd.features.compliance.reports.package_writer import Member, member_of
+from dwd.features.compliance.reports.package_writer import Member, member_from_bytes
 from dwd.features.compliance.reports.wiring import reviews_of
 from dwd.features.context import FeatureContext
 from dwd.features.drills.archive import Archive
@@ -36,7 +36,7 @@ Source = Callable[[FeatureContext, Period, str], AsyncIterator[Member]]
 
 async def _collect_self_tests(context: FeatureContext, _: Period, path: str) -> AsyncIterator[Member]:
     now_ms, statuses = context.clock.unix_ms(), await CheckStore(meta=context.meta, clock=context.clock).statuses()
-    results = [result for status in statuses for result in status.current(now_ms)]
+    results = [result for status in statuses for result in status.statuses_at(now_ms)]
     samples = (
         Sample(unix_ms=result.tested_ms, text=f"{result.check}: {result.proof}") for result in results if result.proof
     )
@@ -66,7 +66,7 @@ async def _collect_settings(context: FeatureContext, period: Period, path: str) 
         (at_ms, row) for row in reversed(snapshot.changes) if period.overlaps(at_ms := stamp_ms(row.changed), at_ms)
     ]
     changes = [{**asdict(row), "changed": at_ms} for at_ms, row in rows]
-    document = {"now": snapshot.texts(), "oldest_version": snapshot.oldest, "changes": changes}
+    document = {"now": snapshot.texts(), "oldest_version": snapshot.oldest_version, "changes": changes}
     samples = (
         Sample(unix_ms=at_ms, text=f"{row.by} set {row.key} to {row.after or 'its default'}") for at_ms, row in rows
     )
@@ -78,7 +78,7 @@ async def _collect_sbom(context: FeatureContext, _: Period, path: str) -> AsyncI
 
 
 async def _collect_scans(context: FeatureContext, _: Period, path: str) -> AsyncIterator[Member]:
-    scans = await cluster_scans(context).last_scans()
+    scans = await cluster_scans(context).collect_last_scans()
     samples = (Sample(unix_ms=scan.scanned_unix_ms, text=f"{scan.node}: {scan.verdict.name.lower()}") for scan in scans)
     yield _build_scan_member(context, path, *samples)
 
@@ -125,7 +125,7 @@ async def _collect_incidents(context: FeatureContext, period: Period, path: str)
         return {
             "incident": incident,
             "about": timeline.about,
-            "timeline": timeline.timeline(),
+            "timeline": timeline.sorted_entries(),
             "more": timeline.more_events,
         }
 
@@ -144,7 +144,7 @@ async def _collect_disposals(context: FeatureContext, period: Period, path: str)
     async for certificate in Certificates(context.meta, context.clock).each():
         if period.overlaps(certificate.issued_unix_ms, certificate.issued_unix_ms):
             sample = Sample(unix_ms=certificate.issued_unix_ms, text=f"the certificate of {certificate.job}")
-            yield member_of(f"{path}{certificate.job}.json", certificate.file, sample)
+            yield member_from_bytes(f"{path}{certificate.job}.json", certificate.file, sample)
 
 
 def _build_json_member(name: str, fetch: Callable[[], Awaitable[object]], *samples: Sample) -> Member:

@@ -41,7 +41,9 @@ _LAPSED = (State.NOT_ASSESSED, State.VIOLATED)
 _UNKNOWN = Status(state=State.NOT_ASSESSED, why="nothing was recorded")
 
 
-def assessment_of(library: Library, framework: Framework, scope: str, standings: Iterable[CheckStatus]) -> Assessment:
+def build_assessment(
+    library: Library, framework: Framework, scope: str, standings: Iterable[CheckStatus]
+) -> Assessment:
     """Returns the current status of the controls."""
     catalogue, statuses = library.catalogues[framework], {status.check: status for status in standings}
     used_checks = {check for control in catalogue.controls for check in control.checks}
@@ -67,7 +69,7 @@ def assessment_of(library: Library, framework: Framework, scope: str, standings:
     )
 
 
-def report_of(
+def build_period_report(
     now: Assessment,
     history: Mapping[CheckId, Sequence[StatePeriod]],
     samples: Mapping[str, tuple[Sample, ...]],
@@ -118,7 +120,7 @@ def _assess_over_period(current: CheckResult, spans: Sequence[StatePeriod], peri
     is_older = 0 < current.status.since_unix_ms < period.from_unix_ms == status.since_unix_ms
     if is_older and status.state is current.status.state:
         status = replace(status, since_unix_ms=current.status.since_unix_ms)
-    exceptions, omitted = exceptions_of(spans)
+    exceptions, omitted = list_lapses(spans)
     course = period_result(spans, period)
     return replace(current, status=status, course=course, exceptions=exceptions, exceptions_omitted=omitted)
 
@@ -174,7 +176,7 @@ def period_result(spans: Sequence[StatePeriod], period: Period) -> PeriodResult:
     )
 
 
-def exceptions_of(spans: Sequence[StatePeriod]) -> tuple[tuple[Lapse, ...], int]:
+def list_lapses(spans: Sequence[StatePeriod]) -> tuple[tuple[Lapse, ...], int]:
     """Returns the periods in which a check was violated or not assessed, oldest first, and the number omitted.
 
     If there are too many to list, violations are omitted last. Gaps are excluded, because a report lists them once for

@@ -11,7 +11,7 @@ from dataclasses import replace
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.remarks import mask_secrets, sanitize_remark
-from dwd.base.units import first_few
+from dwd.base.units import join_first_few
 
 SEVERITIES = ("low", "medium", "high", "critical")
 OPEN, CONTAINED, CLOSED = "open", "contained", "closed"
@@ -59,7 +59,7 @@ class Timeline:
     events: tuple[TimelineEntry, ...] = ()
     more_events: bool = False
 
-    def timeline(self) -> list[TimelineEntry]:
+    def sorted_entries(self) -> list[TimelineEntry]:
         return sorted((*self.events, *self.notes), key=lambda moment: moment.unix_ms)
 
 
@@ -83,7 +83,7 @@ def apply_incident_change(
     fields = {"status": change.status, "severity": change.severity, "owner": change.owner, "cause": change.cause}
     added = [subject for subject in dict.fromkeys(change.about) if subject not in timeline.about]
     descriptions = [f"{name}: {value}" for name, value in fields.items() if value and value != getattr(incident, name)]
-    descriptions += [f"about {first_few(added, 2)}"] if added else []
+    descriptions += [f"about {join_first_few(added, 2)}"] if added else []
     if not (text := "; ".join(filter(None, (change.note, *descriptions)))):
         raise InvalidArgument("incident.no_change", "nothing to change", hint="pass --note or another option")
     incident = replace(
@@ -105,15 +105,15 @@ def with_events(timeline: Timeline, events: Iterable[TimelineEntry]) -> Timeline
     return replace(timeline, events=retained, more_events=timeline.more_events or len(events_by_id) > EVENTS_MAX)
 
 
-def check_line(text: str, what: str, most: int = TEXT_CHARACTERS_MAX) -> str:
+def sanitize_line(text: str, what: str, most: int = TEXT_CHARACTERS_MAX) -> str:
     """Validates the text and returns it in the form to store. Raises InvalidArgument."""
     return sanitize_remark(text, "compliance.text", what, most=most)
 
 
 def _check(incident: Incident, timeline: Timeline, change: Change) -> None:
-    check_line(change.note, "the note")
-    check_line(change.cause, "the cause")
-    check_line(change.owner, "the owner", TITLE_CHARACTERS_MAX)
+    sanitize_line(change.note, "the note")
+    sanitize_line(change.cause, "the cause")
+    sanitize_line(change.owner, "the owner", TITLE_CHARACTERS_MAX)
     if change.severity not in {"", *SEVERITIES}:
         raise InvalidArgument("incident.severity", "unknown severity", hint=f"use one of: {', '.join(SEVERITIES)}")
     if change.status not in {"", OPEN, CONTAINED, CLOSED}:

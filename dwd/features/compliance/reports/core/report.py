@@ -143,7 +143,7 @@ class Report:
     assessment: Assessment
 
 
-def period_of(from_ms: int, to_ms: int, *, now_ms: int) -> Period:
+def resolve_report_period(from_ms: int, to_ms: int, *, now_ms: int) -> Period:
     """Returns the requested period, cut off at the present.
 
     An end of 0 means now. A start of 0 means DAYS_DEFAULT days before the end. Raises InvalidArgument.

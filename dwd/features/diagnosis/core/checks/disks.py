@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from dwd.base.limits import disk_reserve_bytes
-from dwd.base.units import counted, first_few, format_bytes, format_duration
+from dwd.base.units import counted, format_bytes, format_duration, join_first_few
 from dwd.features.diagnosis.core.check import DoctorFinding, advice, check, critical, warning
 from dwd.features.diagnosis.core.facts import Facts, Source
 from dwd.features.diagnosis.core.machine import FULL_CRITICAL, Disk
@@ -113,7 +113,7 @@ def shared_disk(facts: Facts) -> Iterator[DoctorFinding]:
             if len(sharing) > 1:
                 command = "dwctl device drain DEVICE # all but one of them"
                 yield (advice if machine.loopback else warning)(
-                    machine.node, f"{name} contains {first_few(sharing)}", command
+                    machine.node, f"{name} contains {join_first_few(sharing)}", command
                 )
 
 
@@ -130,7 +130,7 @@ def silent_device(facts: Facts) -> Iterator[DoctorFinding]:
             evidence = f"device {device.id} is {device.state}" + (f": {device.reason}" if device.reason else "")
             yield critical(device.node, evidence, f"dwctl why {device.id}")
         elif device.avoided_by:
-            evidence = f"device {device.id} is slow or unresponsive, as seen from {first_few(device.avoided_by)}"
+            evidence = f"device {device.id} is slow or unresponsive, as seen from {join_first_few(device.avoided_by)}"
             yield warning(device.node, evidence, f"dwctl debug perf --node {device.node}")
     for machine in facts.machines:
         for disk in machine.disks:

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
 from dwd.base.machine import Fallback
-from dwd.base.units import first_few
+from dwd.base.units import join_first_few
 from dwd.features.diagnosis.core.check import DoctorFinding, advice, check
 from dwd.features.diagnosis.core.facts import Facts, Source
 from dwd.features.diagnosis.core.machine import Machine
@@ -49,7 +49,7 @@ def fast_path(facts: Facts) -> Iterator[DoctorFinding]:
             places[name].append(place)
     for name, where in places.items():
         effect, command = EFFECTS.get(name, _UNKNOWN_FALLBACK)
-        yield advice(name, f"unavailable on {first_few(where)}, so {effect}", command)
+        yield advice(name, f"unavailable on {join_first_few(where)}, so {effect}", command)
 
 
 def _list_fallbacks(machine: Machine) -> Iterator[tuple[str, str]]:

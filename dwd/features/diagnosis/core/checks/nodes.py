@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 
-from dwd.base.units import first_few, format_duration
+from dwd.base.units import format_duration, join_first_few
 from dwd.features.diagnosis.core.check import DoctorFinding, advice, check, critical, warning
 from dwd.features.diagnosis.core.facts import Facts, Source
 from dwd.raft.core.clocks import OFF_MS, RIGHT_MS
@@ -162,7 +162,7 @@ def describe_differences(values: dict[str, str]) -> str:
     if len(holders) < 2:
         return ""
     ranked = sorted(holders.items(), key=lambda pair: -len(pair[1]))
-    return "; ".join(f"{value} on {first_few(nodes)}" for value, nodes in ranked)
+    return "; ".join(f"{value} on {join_first_few(nodes)}" for value, nodes in ranked)
 
 
 CHECKS = (

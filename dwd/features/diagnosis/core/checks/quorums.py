@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 
-from dwd.base.units import counted, first_few
+from dwd.base.units import counted, join_first_few
 from dwd.features.diagnosis.core.check import DoctorFinding, advice, check, critical, warning
 from dwd.features.diagnosis.core.facts import Facts, Source
 from dwd.raft.core.quorum import majority
@@ -57,7 +57,7 @@ def few_voters(facts: Facts) -> Iterator[DoctorFinding]:
 def even_voters(facts: Facts) -> Iterator[DoctorFinding]:
     for group in facts.groups:
         if len(group.voters) > SAFE_VOTERS and len(group.voters) % 2 == 0:
-            evidence = f"{len(group.voters)} voters: {first_few(group.voters)}"
+            evidence = f"{len(group.voters)} voters: {join_first_few(group.voters)}"
             yield warning(f"group {group.group}", evidence, f"dwctl raft member auto {group.group}")
 
 
@@ -108,7 +108,7 @@ def shared_machine(facts: Facts) -> Iterator[DoctorFinding]:
     for nodes in sharing.values():
         if len(nodes) > 1:
             command = f"dwctl node replace {nodes[-1]} NEW # with a node on a separate machine"
-            yield make_finding(first_few(nodes), "the nodes share one kernel", command)
+            yield make_finding(join_first_few(nodes), "the nodes share one kernel", command)
 
 
 @check(

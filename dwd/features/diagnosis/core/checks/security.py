@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from dwd.base.units import first_few, format_time_left
+from dwd.base.units import format_time_left, join_first_few
 from dwd.features.diagnosis.core.check import DoctorFinding, check, critical, warning
 from dwd.features.diagnosis.core.facts import Certificate, Facts, Source
 from dwd.net.pki.renewal import WARN, Alarm, Life, get_expiry_alarm
@@ -75,7 +75,7 @@ def plain_http(facts: Facts) -> Iterator[DoctorFinding]:
 def check_policy_keys(facts: Facts) -> Iterator[DoctorFinding]:
     for (kind, name), keys in facts.absent_keys.items():
         command = f"dwctl {'access' if kind == 'bucket' else kind} show {name}"
-        yield warning(f"{kind} {name}", f"no request has {first_few(keys)}", command)
+        yield warning(f"{kind} {name}", f"no request has {join_first_few(keys)}", command)
 
 
 CHECKS = (certificate, check_policy_keys, plain_http)

@@ -103,16 +103,16 @@ def end_of_rows(rows: bytes, start: int, count: int) -> int:
     return start
 
 
-def error(failure: DwError, *, fatal: bool = False) -> bytes:
+def encode_error_response(failure: DwError, *, fatal: bool = False) -> bytes:
     """Encodes ErrorResponse. `fatal` tells the client that the connection will close."""
     return _encode(b"E", *_encode_fields(failure, "FATAL" if fatal else "ERROR"))
 
 
-def warning(failure: DwError) -> bytes:
+def encode_warning(failure: DwError) -> bytes:
     return _encode(b"N", *_encode_fields(failure, "WARNING"))
 
 
-def notice(text: str) -> bytes:
+def encode_notice(text: str) -> bytes:
     return _encode(b"N", b"SNOTICE\0VNOTICE\0C00000\0M", _encode_text(text), b"\0")
 
 

@@ -253,7 +253,7 @@ class Portal:
                 self._run = None
                 yield Stop(run)
                 for notice in part.notices:
-                    yield backend.notice(notice)
+                    yield backend.encode_notice(notice)
         return None
 
 

@@ -73,7 +73,7 @@ class Session:
                 self._skipping = not simple
                 self._transaction.fail()
                 yield from self._end_portals(commit=False)
-                yield backend.error(error)
+                yield backend.encode_error_response(error)
             if simple:
                 yield from self._sync()
 
@@ -219,7 +219,7 @@ class Session:
             case Verb.BEGIN:
                 transaction.set("transaction_isolation", command.value)
                 if transaction.status is Status.OPEN:
-                    yield backend.warning(Failure.IN_TRANSACTION.error("a transaction is already in progress"))
+                    yield backend.encode_warning(Failure.IN_TRANSACTION.error("a transaction is already in progress"))
                 transaction.status = Status.OPEN
             case Verb.ROLLBACK if name:
                 yield from self._roll_back_to(name)
@@ -255,7 +255,7 @@ class Session:
         transaction = self._transaction
         before = transaction.status
         if before is Status.IDLE:
-            yield backend.warning(Failure.NO_TRANSACTION.error("no transaction is in progress"))
+            yield backend.encode_warning(Failure.NO_TRANSACTION.error("no transaction is in progress"))
         verb = Verb.ROLLBACK if before is Status.FAILED else command.verb
         transaction.end(commit=verb is Verb.COMMIT)
         yield from self._end_portals(commit=verb is Verb.COMMIT)

@@ -48,12 +48,12 @@ class Conversion:
         failure = error_expression(self.label if place is None else place, self.text, why, hint)
         checked = CoalesceOperator(self._build_value(), case_when(self._is_blank(), None, failure)).cast(self.type)
         if self.lenient:
-            checked = case_when(self.is_readable(), checked)
+            checked = case_when(self.build_readable_condition(), checked)
         cast = self.text.try_cast(self.type) if cast is None else cast
         plain = self._is_plain(cast)
         return checked if plain is None else case_when(plain | self.text.isnull(), cast, checked)
 
-    def is_readable(self) -> Expression:
+    def build_readable_condition(self) -> Expression:
         """Builds the SQL condition that selects the rows to keep under the `ignore_errors` option.
 
         A value that would fit a wider type than the inferred one counts as readable.
@@ -68,7 +68,11 @@ class Conversion:
         notation = self.notation
         if self.declared and self.type.id in INTEGERS:
             return cast.cast(VARCHAR) == self.text
-        return notation.is_plain(self.text, cast) if notation and not (notation.doubt or self.declared) else None
+        return (
+            notation.build_fast_path_test(self.text, cast)
+            if notation and not (notation.doubt or self.declared)
+            else None
+        )
 
     def _is_blank(self) -> Expression:
         return self.text.isnull() | (call("trim", self.text) == expression(""))
@@ -126,7 +130,7 @@ def build_checked_casts(batch: Sequence[Conversion]) -> Expression:
 
 
 def build_readable_filter(conversions: Iterable[Conversion]) -> Expression:
-    lists = (_for_each(batch, Conversion.is_readable) for batch in group_conversions(conversions))
+    lists = (_for_each(batch, Conversion.build_readable_condition) for batch in group_conversions(conversions))
     return ~call("greatest", *(call("list_contains", flags, expression(value=False)) for flags in lists))
 
 

@@ -88,7 +88,7 @@ def _group_files(source: Source) -> list[_Group]:
                     groups[head.layout] = _Group(source, head.layout, head.newline, file)
                 if head.notice:
                     source.query.notify(head.notice)
-                groups[head.layout].sample(file, head, chunks)
+                groups[head.layout].add_file_sample(file, head, chunks)
         if len(groups) == 1:
             break
     result = list(groups.values()) or [_Group(source, _EMPTY, b"\n", source.files[0])]
@@ -170,7 +170,7 @@ class _Group:
             if needs_number and options.get("decimal_separator", ".") == ".":
                 self.columns[key] = Candidates((*any_type, SIGNED_FRACTION))
 
-    def sample(self, file: File, head: Head, chunks: Iterator[bytes]) -> None:
+    def add_file_sample(self, file: File, head: Head, chunks: Iterator[bytes]) -> None:
         """Reads the first rows of a file, and uses their values to narrow each column's possible types."""
         count = size = 0
         width, nulls = self._layout.width, set(self._options.get("nullstr", ()))
@@ -203,7 +203,7 @@ class _Group:
         lists = {key for key, column in self.columns.items() if delimiter == "," and _could_be_lists(column)}
         has_commas = any(column.decimals == {","} for key, column in self.columns.items() if key not in lists)
         for position, (key, candidates) in enumerate(self.columns.items(), 1):
-            best = candidates.best()
+            best = candidates.choose_notation()
             if key in lists:
                 self._leave_undecided(key, position, "could be a number with a decimal comma or a list")
             elif best and len(candidates.decimals) > 1:
@@ -220,7 +220,7 @@ class _Group:
     def mark_dotted_dates_undecided(self) -> None:
         """Keeps values like 22.04.01 from being read as dates, because they may be version numbers."""
         for position, (key, candidates) in enumerate(self.columns.items(), 1):
-            best = candidates.best()
+            best = candidates.choose_notation()
             if best and best.formats == ("%d.%m.%y",) and "dateformat" not in self._options and best.doubt:
                 self._leave_undecided(key, position, best.doubt, option="dateformat")
 
@@ -277,7 +277,7 @@ class _Group:
                 hint = "set sample_size => -1 to infer the types from all rows, or specify them with the types option"
                 failure = error_expression(f"column {name!r}", text, "is empty in the sampled rows", hint)
                 text = case_when(text.try_cast(DOUBLE).isnotnull(), failure, text)
-        notation = candidates.best(kind) if declared is None else candidates.best_for_declared_type()
+        notation = candidates.choose_notation(kind) if declared is None else candidates.choose_declared_notation()
         if notation and notation in SHORT_DATES:
             self._notify(name, "has two-digit years, which are read as 1969 to 2068")
         return Conversion(
@@ -330,7 +330,7 @@ def _rank_notation(notation: Notation) -> tuple[bool, bool]:
 
 
 def _could_be_lists(column: Candidates) -> bool:
-    best = column.best()
+    best = column.choose_notation()
     return column.decimals == {","} and best is not None and not best.grouping
 
 

@@ -81,18 +81,18 @@ class Candidates:
     def mark_ambiguous(self, why: str) -> None:
         self._fitting = [replace(notation, doubt=why) for notation in self._fitting]
 
-    def best_for_declared_type(self) -> Notation | None:
+    def choose_declared_notation(self) -> Notation | None:
         """Returns the notation for a column whose type the user has declared.
 
         An option such as `dateformat` applies even if no sampled value shows that format.
         """
-        best = None if self.empty else self.best()
+        best = None if self.empty else self.choose_notation()
         if {notation.decimal for notation in self._offered} == {"", ","} and not (best and best.decimal):
             return next(notation for notation in self._offered if notation.decimal)
         formats = tuple(form for notation in self._offered if not notation.pattern for form in notation.formats)
         return Notation(type="TIMESTAMP", formats=formats) if formats and (not best or best.doubt) else best
 
-    def best(self, kind: str | None = None) -> Notation | None:
+    def choose_notation(self, kind: str | None = None) -> Notation | None:
         """Returns the preferred notation, or None if no notation fits.
 
         With `kind`, only notations of that type count. Their `evidence` pattern need not occur in this sample, because
@@ -134,7 +134,7 @@ class NumbersAsText:
     def require_plain_text(self, path: str, name: str, nulls: Iterable[str]) -> None:
         """Raises sql.invalid_file if this text column really contains numbers or dates."""
         self.add_samples(set())
-        best = None if self._others.empty else self._others.best()
+        best = None if self._others.empty else self._others.choose_notation()
         if best and self._missing:
             listed = ", ".join(f"'{marker}'" for marker in (*nulls, *sorted(self._missing)))
             what = f"{min(self._missing)!r} among numbers or dates"
@@ -163,4 +163,4 @@ def common_type(columns: Iterable[Candidates]) -> str:
     """Returns the preferred type that fits a column in each group of files."""
     filled = [column for column in columns if not column.empty]
     shown = (notation.type for column in filled for notation in column.notations)
-    return next((kind for kind in shown if all(column.best(kind) for column in filled)), "VARCHAR")
+    return next((kind for kind in shown if all(column.choose_notation(kind) for column in filled)), "VARCHAR")

@@ -215,7 +215,7 @@ class Shape:
         return value
 
     def _refuse_dates_as_text(self) -> None:
-        if not self._dates.empty and (date := self._dates.best()) and not self._texts.best():
+        if not self._dates.empty and (date := self._dates.choose_notation()) and not self._texts.choose_notation():
             message = f"column {self._name!r} of {self._source.files[0].path} has dates that would be sorted as text"
             hint = (
                 "specify whether the day or the month comes first, as in dateformat => "
@@ -293,7 +293,7 @@ class Shape:
                 f"column {name!r}", text, why, "use the columns option to read it as a DOUBLE, which rounds the numbers"
             )
             return case_when(text.isnotnull(), failure).cast(self._source.parse_type("DOUBLE"))
-        notation = BOOLEANS[0] if self.kind is bool else candidates.best(kind)
+        notation = BOOLEANS[0] if self.kind is bool else candidates.choose_notation(kind)
         return Conversion(
             name=name,
             text=text,

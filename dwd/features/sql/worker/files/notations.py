@@ -113,7 +113,7 @@ class Notation:
             value = case_when(is_lost & call("regexp_matches", text, _NOT_ZERO.pattern), None, value)
         return case_when(self.matches(text), value)
 
-    def is_plain(self, text: Expression, cast: Expression) -> Expression | None:
+    def build_fast_path_test(self, text: Expression, cast: Expression) -> Expression | None:
         """Builds a fast test for common values that a plain cast converts exactly. It costs far less than matching
         `pattern`.
 

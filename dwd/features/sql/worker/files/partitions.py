@@ -25,7 +25,7 @@ _TYPES: tuple[tuple[str, str, Callable[[str], object]], ...] = (
 )
 
 
-def partition_types(files: Sequence[File], options: Options) -> dict[str, str]:
+def infer_partition_types(files: Sequence[File], options: Options) -> dict[str, str]:
     """Returns the type of each partition column. Raises sql.invalid_read."""
     declared = {name.lower(): kind for name, kind in options.get("hive_types", {}).items()}
     if options.get("hive_partitioning") is False:

@@ -24,7 +24,7 @@ from dwd.features.sql.core.read_options import Options
 from dwd.features.sql.worker.files.compression import compression_of, decompress_chunks
 from dwd.features.sql.worker.files.conversion import Conversion, build_checked_casts, group_conversions
 from dwd.features.sql.worker.files.expressions import FILE_COLUMN, call
-from dwd.features.sql.worker.files.partitions import partition_types
+from dwd.features.sql.worker.files.partitions import infer_partition_types
 from dwd.features.sql.worker.files.system import SCHEME, URL_PREFIX
 from dwd.features.sql.worker.files.usage import Usage
 from dwd.features.sql.worker.query import Query
@@ -51,7 +51,7 @@ class Source:
 
     @cached_property
     def partitions(self) -> dict[str, str]:
-        return partition_types(self.files, self.options)
+        return infer_partition_types(self.files, self.options)
 
     def sample(self, *, when_pruned: int) -> Sequence[File]:
         """Returns evenly spaced files to sample.

@@ -77,7 +77,7 @@ class Contents:
         }
         return makers[relation]() if relation in makers else iter(())
 
-    def lookup(self, name: str) -> Mapping[str, str]:
+    def build_lookup_table(self, name: str) -> Mapping[str, str]:
         """Returns a lookup table for the dialect's macros. Numbers are represented as text."""
         pairs: dict[str, Callable[[], Mapping[Any, Any]]] = {
             "facts": lambda: {"user": self._user, "database": DATABASE, "schema": SCHEMA},
@@ -102,7 +102,7 @@ class Contents:
     def _map_readability(self) -> dict[str, str]:
         """Maps each relation's name and oid to "true" if the caller may read the relation, and to "false" otherwise."""
         readable: dict[str, str] = dict.fromkeys(COLUMNS, "true")
-        for oid, name in self.lookup("relations").items():
+        for oid, name in self.build_lookup_table("relations").items():
             readable[oid] = readable[name] = "false" if name in self._unreadable else "true"
         return readable
 

@@ -114,6 +114,6 @@ def define_macros(connection: DuckDBPyConnection, wanted: frozenset[str], conten
                 "(SELECT list(keyword_name) FROM duckdb_keywords() WHERE keyword_category <> 'unreserved')"
             )
         else:
-            pairs = contents.lookup(variable)
+            pairs = contents.build_lookup_table(variable)
             statement = f"SET VARIABLE {quote_identifier(variable)} = map(?::VARCHAR[], ?::VARCHAR[])"
             connection.execute(statement, [list(pairs), list(pairs.values())])

@@ -50,7 +50,7 @@ def infer_parameter_types(query: Query, checked: Checked) -> dict[str, PgType]:
     if not infers and "typeinfo_tree" not in statement.text:
         return {}
     inference = _Inference(TypedTree(query.connection, checked), wanted, checked.text.encode())
-    return {name: kind for name, kind in inference.types().items() if kind is not TEXT}
+    return {name: kind for name, kind in inference.infer_types().items() if kind is not TEXT}
 
 
 def cast_parameters(checked: Checked, position: _Position, types: Mapping[str, PgType]) -> tuple[Checked, _Position]:
@@ -72,7 +72,7 @@ class _Inference:
         self._tree, self._wanted, self._text = tree, wanted, text
         self._types: dict[str, PgType] = {}
 
-    def types(self) -> dict[str, PgType]:
+    def infer_types(self) -> dict[str, PgType]:
         order = sorted(self._tree.scopes.order, key=lambda entry: entry[0].get("class") != "CAST")
         for node, place in order:
             for use, source, is_array in _find_hints(node):

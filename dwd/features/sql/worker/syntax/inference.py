@@ -109,7 +109,7 @@ class TypedTree:
             elif node["class"] == "COLUMN_REF":
                 type_name = self._type_of_column(node)
             elif node["class"] in _IN_SCOPE:
-                type_name = self._bind_type(self._wrap_in_scope(self.scopes.of(node), node))
+                type_name = self._bind_type(self._wrap_in_scope(self.scopes.get_scope(node), node))
             elif node["class"] == "CAST":
                 type_name = self._bind_type(select(node | {"child": constant(None)}))
             else:
@@ -141,7 +141,7 @@ class TypedTree:
         return [casts.get(mark, "") for mark in marks.values()]
 
     def _type_of_column(self, node: Node) -> str:
-        scope, path = self.scopes.of(node), tuple(map(fold_case, node["column_names"]))
+        scope, path = self.scopes.get_scope(node), tuple(map(fold_case, node["column_names"]))
         if "scope" not in node:  # the variable of a template
             return ""
         if owner := next((level for level in scope.chain() if path[0] in level.variables), None):
@@ -163,7 +163,7 @@ class TypedTree:
     def _bind_scope(self, node: Node, table: str) -> dict[str, str]:
         """Binds all columns of a scope at once, so that the time for a wide query grows linearly."""
         if (key := (node["scope"], table)) not in self._visible:
-            scope = self.scopes.of(node)
+            scope = self.scopes.get_scope(node)
             types = {fold_case(name): kind for name, kind in self.columns(scope, scope.source or {}, table).items()}
             unsure = {name for name in types if (base := _NUMBERED.fullmatch(name)) and base[1] in types}
             self._visible[key] = {name: kind for name, kind in types.items() if name not in unsure and kind != '"NULL"'}

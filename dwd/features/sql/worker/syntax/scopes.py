@@ -72,10 +72,10 @@ class Scopes:
         """
         self._walk(tree, self._add(Scope()), Place())
 
-    def of(self, node: Node) -> Scope:
+    def get_scope(self, node: Node) -> Scope:
         return self._scopes[int(node.get("scope", 0))]
 
-    def definition(self, node: Node) -> Node:
+    def find_definition(self, node: Node) -> Node:
         """Follows a column or a scalar subquery to the expression that computes it, if the query has one."""
         return [node, *self._trace_definitions(node)][-1]
 
@@ -85,13 +85,13 @@ class Scopes:
         """
         return [peer for origin in self._trace_definitions(node) for peer in self._united.get(id(origin), ())]
 
-    def correlate(self, use: Node, has_column: Callable[[Scope], object]) -> None:
-        """Records which scope a column reference resolves to, so that `definition` can follow it into an outer query.
+    def record_source_scope(self, use: Node, has_column: Callable[[Scope], object]) -> None:
+        """Records the scope of a column reference, so that `find_definition` can follow it into an outer query.
 
         The nearest scope for which `has_column` is true is chosen.
         """
         *table, name = map(fold_case, use["column_names"][-2:])
-        chain = list(takewhile(lambda scope: name not in scope.variables, self.of(use).chain()))
+        chain = list(takewhile(lambda scope: name not in scope.variables, self.get_scope(use).chain()))
         if any(self._find_column(scope, "".join(table), name) for scope in chain[1:]):
             source = next(filter(has_column, chain), chain[0])
             use["source_scope"] = next(index for index, scope in enumerate(self._scopes) if scope is source)
@@ -102,7 +102,7 @@ class Scopes:
             origin = first_select(node["subquery"]["node"])["select_list"][0]
         elif node["class"] == "COLUMN_REF":
             *table, name = map(fold_case, node["column_names"][-2:])
-            source = self._scopes[node["source_scope"]] if "source_scope" in node else self.of(node)
+            source = self._scopes[node["source_scope"]] if "source_scope" in node else self.get_scope(node)
             origin = self._find_column(source, "".join(table), name)
         if origin:
             yield origin
@@ -117,7 +117,7 @@ class Scopes:
             if "function" in source and name in (renamed[:1] or [fold_case(source.get("alias", ""))]):
                 return dict(source["function"])
             if query := named.get("query_node") or source.get("subquery", {}).get("node"):
-                inner = self.of(first_select(query))
+                inner = self.get_scope(first_select(query))
                 rows: list[list[Node]] = first_select(query)["from_table"].get("values", []) if renamed else []
                 for index, item in enumerate(rows[0] if rows else inner.items):
                     if name == (renamed[index] if index < len(renamed) else fold_case(name_of(item))):

@@ -7,8 +7,8 @@ from functools import partial
 
 import duckdb
 
-from dwd.base.units import first_few, format_instant
-from dwd.features.sql.core.ranges import Range, prefix_range, time_of
+from dwd.base.units import format_instant, join_first_few
+from dwd.features.sql.core.ranges import Range, decode_time_bound, prefix_range
 from dwd.features.sql.core.scans import EVERY_ROW, Scan, encode_scan
 from dwd.features.sql.guard.checked import Checked
 from dwd.features.sql.worker.tables.arrow import Stream
@@ -48,7 +48,8 @@ def _describe_filter(scan: Scan) -> list[str]:
         return [f"  rows:    {'all' if scan.filter else 'none'}"]
     cases = (
         "; ".join(
-            f"{column} {first_few(_describe_range(column, span) for span in ranges)}" for column, ranges in case.items()
+            f"{column} {join_first_few(_describe_range(column, span) for span in ranges)}"
+            for column, ranges in case.items()
         )
         for case in scan.filter
     )
@@ -58,7 +59,7 @@ def _describe_filter(scan: Scan) -> list[str]:
 def _describe_range(column: str, values: Range) -> str:
     def format_value(value: bytes) -> str:
         if column == "time":
-            return format_instant(time_of(value))
+            return format_instant(decode_time_bound(value))
         return repr(value.decode(errors="replace"))
 
     first, end = values

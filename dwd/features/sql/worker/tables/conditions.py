@@ -15,11 +15,11 @@ from dwd.features.sql.core.ranges import (
     Range,
     Ranges,
     complement,
+    encode_time_bound,
     intersect_ranges,
     merge_ranges,
     point,
     prefix_range,
-    time_value,
 )
 from dwd.features.sql.core.scans import (
     CASES_MAX,
@@ -87,9 +87,9 @@ class Conditions:
                 node["children"][0], lambda: self._constants.evaluate_texts(node["children"][1:])
             )
         if (unnested := _find_any_list(node)) is not None:
-            return self._parse_membership(node["child"], lambda: self._constants.texts(unnested))
+            return self._parse_membership(node["child"], lambda: self._constants.evaluate_list(unnested))
         if name == "contains" and given[1:]:
-            return self._parse_membership(given[1], lambda: self._constants.texts(given[0]))
+            return self._parse_membership(given[1], lambda: self._constants.evaluate_list(given[0]))
         return self._parse_match(name, given) if name in _BEGINS | _LIKE and given[1:] else None
 
     def _parse_match(self, name: str, given: list[Node]) -> Test | None:
@@ -106,10 +106,10 @@ class Conditions:
         if column is None:
             return None
         if column.type == TIME:
-            if (microseconds := self._constants.microseconds(right)) is None:
+            if (microseconds := self._constants.evaluate_unix_us(right)) is None:
                 return None
-            equal = Range(time_value(-(-microseconds // 1000)), time_value(microseconds // 1000 + 1))
-        elif (text := self._constants.text(right)) is not None:
+            equal = Range(encode_time_bound(-(-microseconds // 1000)), encode_time_bound(microseconds // 1000 + 1))
+        elif (text := self._constants.evaluate_text(right)) is not None:
             equal = point(text.encode())
         else:
             return None

@@ -38,7 +38,7 @@ class Constants:
         aliases = {name.lower() for node in walk_nodes(checked.tree) for name in _aliases(node)}
         self._clock_words = frozenset() if checked.reads or checked.views else _CLOCK_WORDS - aliases
 
-    def text(self, node: Node) -> str | None:
+    def evaluate_text(self, node: Node) -> str | None:
         value: object = None
         if node["class"] == "PARAMETER":
             value = self._values.get(node["identifier"])
@@ -49,7 +49,7 @@ class Constants:
             value = relation.fetchall()[0][0]
         return value if isinstance(value, str) else None
 
-    def texts(self, node: Node) -> list[str] | None:
+    def evaluate_list(self, node: Node) -> list[str] | None:
         """Returns the strings in a list literal or a list parameter."""
         if function_name(node) == "list_value":
             return self.evaluate_texts(arguments(node))
@@ -58,10 +58,10 @@ class Constants:
         return items if isinstance(value, tuple) and len(items) == len(value) else None
 
     def evaluate_texts(self, expressions: Iterable[Node]) -> list[str] | None:
-        values = [self.text(item) for item in expressions]
+        values = [self.evaluate_text(item) for item in expressions]
         return None if None in values else [item for item in values if item is not None]
 
-    def microseconds(self, node: Node) -> int | None:
+    def evaluate_unix_us(self, node: Node) -> int | None:
         """Returns a time as Unix microseconds."""
         relation = self._evaluate(node)
         if relation is None or str(relation.types[0]) not in _TIMES:

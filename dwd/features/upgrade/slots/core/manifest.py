@@ -12,7 +12,7 @@ from dwd.base.errors import Corrupt, PermissionDenied, VersionRefused
 from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json
 from dwd.base.releases import Release
-from dwd.base.signatures import is_signed
+from dwd.base.signatures import is_valid_signature
 
 FORMAT = 1
 WHEELS_MAX = 500
@@ -52,7 +52,7 @@ def verify_manifest(encoded: bytes, signature: bytes, trusted: Mapping[str, byte
     Raises PermissionDenied (no trusted key did), VersionRefused (a later format), Corrupt, InvalidArgument.
     """
     message = message_to_sign(encoded)
-    signer = next((name for name, key in trusted.items() if is_signed(key, signature, message)), None)
+    signer = next((name for name, key in trusted.items() if is_valid_signature(key, signature, message)), None)
     if signer is None:
         raise PermissionDenied(
             "slot.bad_signature",

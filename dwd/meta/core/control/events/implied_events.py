@@ -19,29 +19,29 @@ from dwd.meta.core.control.settings.commands import ChangeSettings
 from dwd.meta.core.tx import At, Reader
 
 _IMPLIED: Mapping[type[object], Callable[[Reader, Any], Iterator[RecordEvent]]] = {
-    commands.AddNode: of_nodes.add_node,
-    commands.UpdateNode: of_nodes.update_node,
-    commands.RemoveNode: of_nodes.remove_node,
-    commands.SetNodeLiveness: of_nodes.set_liveness,
-    commands.SetNodeStanding: of_nodes.set_standing,
-    commands.AddDevice: of_nodes.add_device,
-    commands.SetDeviceState: of_nodes.set_device_state,
-    commands.SetDeviceDraining: of_nodes.set_device_draining,
-    commands.ReturnDevice: of_nodes.return_device,
-    commands.StageLayout: of_cluster.stage_layout,
-    commands.ApplyLayout: of_cluster.apply_layout,
-    commands.RetireLayouts: of_cluster.retire_layouts,
-    ChangeSettings: of_cluster.change_settings,
-    commands.SetSetting: of_cluster.set_setting,
-    PublishResharding: of_cluster.publish_resharding,
-    commands.CreateBucket: of_cluster.create_bucket,
-    commands.FinishDeleteBucket: of_cluster.finish_delete_bucket,
-    commands.SetBucketPolicy: of_cluster.set_policy,
-    commands.SetBucketAtRest: of_cluster.set_at_rest,
-    SetBucketDocument: of_cluster.set_document,
-    SetQuota: of_cluster.set_quota,
-    commands.LeaseJob: of_jobs.lease_job,
-    commands.FinishJob: of_jobs.finish_job,
+    commands.AddNode: of_nodes.node_added_events,
+    commands.UpdateNode: of_nodes.node_moved_events,
+    commands.RemoveNode: of_nodes.node_removed_events,
+    commands.SetNodeLiveness: of_nodes.liveness_events,
+    commands.SetNodeStanding: of_nodes.node_drain_events,
+    commands.AddDevice: of_nodes.device_added_events,
+    commands.SetDeviceState: of_nodes.device_state_events,
+    commands.SetDeviceDraining: of_nodes.device_drain_events,
+    commands.ReturnDevice: of_nodes.device_returned_events,
+    commands.StageLayout: of_cluster.layout_staged_events,
+    commands.ApplyLayout: of_cluster.layout_applied_events,
+    commands.RetireLayouts: of_cluster.layout_retired_events,
+    ChangeSettings: of_cluster.settings_changed_events,
+    commands.SetSetting: of_cluster.raw_setting_events,
+    PublishResharding: of_cluster.resharding_events,
+    commands.CreateBucket: of_cluster.bucket_created_events,
+    commands.FinishDeleteBucket: of_cluster.bucket_deleted_events,
+    commands.SetBucketPolicy: of_cluster.bucket_policy_events,
+    commands.SetBucketAtRest: of_cluster.bucket_at_rest_events,
+    SetBucketDocument: of_cluster.bucket_document_events,
+    SetQuota: of_cluster.quota_events,
+    commands.LeaseJob: of_jobs.job_takeover_events,
+    commands.FinishJob: of_jobs.job_finished_events,
     commands.AskJob: of_jobs.job_request_events,
 }
 
@@ -50,7 +50,7 @@ def derive_events(reader: Reader, command: commands.ClusterCommand, at: At) -> t
     if not table.is_supported(reader):
         return ()
     if isinstance(command, commands.CreateJob):
-        return tuple(of_jobs.create_job(reader, command, at.index))
+        return tuple(of_jobs.job_started_events(reader, command, at.index))
     imply = _IMPLIED.get(type(command))
     try:
         return () if imply is None else tuple(imply(reader, command))

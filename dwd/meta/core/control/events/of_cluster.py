@@ -18,7 +18,7 @@ from dwd.meta.core.control.events import of_nodes, table
 from dwd.meta.core.control.events.commands import Cause, RecordEvent, Severity
 from dwd.meta.core.control.events.of_nodes import node_name
 from dwd.meta.core.control.settings.commands import ChangeSettings
-from dwd.meta.core.control.settings.table import stored_text
+from dwd.meta.core.control.settings.table import read_setting
 from dwd.meta.core.tx import Reader
 
 LAYOUT_CAUSES = (
@@ -31,24 +31,24 @@ _MEMBERS = re.compile(r"raft\.(members|voters)\.(?P<group>[0-9]{1,19})")
 _RECOVERY = "recovery."
 
 
-def apply_layout(reader: Reader, command: commands.ApplyLayout) -> Iterator[RecordEvent]:
+def layout_applied_events(reader: Reader, command: commands.ApplyLayout) -> Iterator[RecordEvent]:
     causes = (Cause(kinds=("layout.staged",)),) if command.staged_hash else _find_layout_cause(reader)
     yield RecordEvent(kind="layout.applied", text=f"Layout {command.epoch} was applied", causes=causes)
 
 
-def stage_layout(reader: Reader, command: commands.StageLayout) -> Iterator[RecordEvent]:
+def layout_staged_events(reader: Reader, command: commands.StageLayout) -> Iterator[RecordEvent]:
     text = f"Layout {command.epoch} waits for an operator to apply it"
     yield RecordEvent(kind="layout.staged", text=text, causes=_find_layout_cause(reader))
 
 
-def retire_layouts(reader: Reader, command: commands.RetireLayouts) -> Iterator[RecordEvent]:
+def layout_retired_events(reader: Reader, command: commands.RetireLayouts) -> Iterator[RecordEvent]:
     newest = (reader.row("SELECT max(epoch) FROM layouts") or (0,))[0] or 0
     text = f"No data lies by layouts before {min(command.below, newest)} any more"
     yield RecordEvent(kind="layout.retired", text=text, causes=(Cause(kinds=("layout.applied",)),))
 
 
-def set_setting(reader: Reader, command: commands.SetSetting) -> Iterator[RecordEvent]:
-    before = stored_text(reader, command.name)
+def raw_setting_events(reader: Reader, command: commands.SetSetting) -> Iterator[RecordEvent]:
+    before = read_setting(reader, command.name)
     if before == command.value:
         return
     if command.name.startswith(absences.PREFIX):
@@ -66,9 +66,9 @@ def set_setting(reader: Reader, command: commands.SetSetting) -> Iterator[Record
         yield _setting_event(reader, command.name, before, command.value)
 
 
-def change_settings(reader: Reader, command: ChangeSettings) -> Iterator[RecordEvent]:
+def settings_changed_events(reader: Reader, command: ChangeSettings) -> Iterator[RecordEvent]:
     for edit in command.edits:
-        if (before := stored_text(reader, edit.key)) != edit.value:
+        if (before := read_setting(reader, edit.key)) != edit.value:
             event = _setting_event(reader, edit.key, before, edit.value)
             yield replace(event, text=event.text + (f" ({command.reason})" if command.reason else ""), by=command.by)
 
@@ -86,7 +86,7 @@ def _setting_event(reader: Reader, key: str, before: str, after: str) -> RecordE
     return RecordEvent(kind="setting.changed", text=text, about=tuple(about))
 
 
-def publish_resharding(reader: Reader, command: PublishResharding) -> Iterator[RecordEvent]:
+def resharding_events(reader: Reader, command: PublishResharding) -> Iterator[RecordEvent]:
     resharding = reshardings.find(reader, command.resharding)
     if resharding is None or resharding.published:
         return
@@ -108,33 +108,33 @@ def _find_layout_cause(reader: Reader) -> tuple[Cause, ...]:
     return (change,) if table.find(reader, change) > table.find(reader, layout) else ()
 
 
-def create_bucket(_reader: Reader, command: commands.CreateBucket) -> Iterator[RecordEvent]:
+def bucket_created_events(_reader: Reader, command: commands.CreateBucket) -> Iterator[RecordEvent]:
     yield _bucket_event(command.name, "bucket.created", f"was created for {command.owner}")
 
 
-def finish_delete_bucket(_reader: Reader, command: commands.FinishDeleteBucket) -> Iterator[RecordEvent]:
+def bucket_deleted_events(_reader: Reader, command: commands.FinishDeleteBucket) -> Iterator[RecordEvent]:
     yield _bucket_event(command.name, "bucket.deleted", "was deleted")
 
 
-def set_policy(_reader: Reader, command: commands.SetBucketPolicy) -> Iterator[RecordEvent]:
+def bucket_policy_events(_reader: Reader, command: commands.SetBucketPolicy) -> Iterator[RecordEvent]:
     tier, criticality = command.tier.name.lower(), command.criticality.name.lower()
     words = f"has profile {command.profile}, tier {tier} and criticality {criticality}"
     yield _bucket_event(command.name, "bucket.changed", words)
 
 
-def set_at_rest(_reader: Reader, command: commands.SetBucketAtRest) -> Iterator[RecordEvent]:
+def bucket_at_rest_events(_reader: Reader, command: commands.SetBucketAtRest) -> Iterator[RecordEvent]:
     encryption = command.at_rest.named_key or command.at_rest.encryption.name.lower()
     words = f"has compression {command.at_rest.compression or 'off'} and encryption {encryption}"
     yield _bucket_event(command.name, "bucket.changed", words)
 
 
-def set_document(_reader: Reader, command: SetBucketDocument) -> Iterator[RecordEvent]:
+def bucket_document_events(_reader: Reader, command: SetBucketDocument) -> Iterator[RecordEvent]:
     """Yields an event without the document's content, which may include webhook addresses."""
     words = f"has a new {command.kind} document" if command.document else f"has no {command.kind} document any more"
     yield _bucket_event(command.bucket, "bucket.changed", words)
 
 
-def set_quota(reader: Reader, command: SetQuota) -> Iterator[RecordEvent]:
+def quota_events(reader: Reader, command: SetQuota) -> Iterator[RecordEvent]:
     read_quota = quotas.read_federation_quota if command.all_regions else quotas.read_quota
     if command.holder is Holder.BUCKET and read_quota(reader, command.holder, command.name) != command.quota:
         limits = {"bytes": command.quota.bytes, "objects": command.quota.objects}

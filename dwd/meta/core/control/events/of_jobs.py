@@ -38,7 +38,7 @@ _REQUEST_EVENTS = {
 }
 
 
-def create_job(reader: Reader, command: CreateJob, job: int) -> Iterator[RecordEvent]:
+def job_started_events(reader: Reader, command: CreateJob, job: int) -> Iterator[RecordEvent]:
     """Yields the job.started event. `job` is the ID that the job will get."""
     arguments = {argument.name: argument.value for argument in command.arguments}
     about = tuple(_find_subjects(reader, arguments))
@@ -52,7 +52,7 @@ def create_job(reader: Reader, command: CreateJob, job: int) -> Iterator[RecordE
     )
 
 
-def lease_job(reader: Reader, command: LeaseJob) -> Iterator[RecordEvent]:
+def job_takeover_events(reader: Reader, command: LeaseJob) -> Iterator[RecordEvent]:
     """Yields an event only if the lease is taken over from another node."""
     row = reader.row("SELECT runner FROM jobs WHERE job = ? AND runner NOT IN (0, ?)", (command.job, command.node))
     if row is None:
@@ -65,7 +65,7 @@ def lease_job(reader: Reader, command: LeaseJob) -> Iterator[RecordEvent]:
         yield replace(event, about=about, causes=(*down, *event.causes))
 
 
-def finish_job(reader: Reader, command: FinishJob) -> Iterator[RecordEvent]:
+def job_finished_events(reader: Reader, command: FinishJob) -> Iterator[RecordEvent]:
     if command.state is JobState.FAILED:
         for event in _make_job_event(reader, command.job, "job.failed", f"failed: {command.error}"):
             yield replace(event, severity=Severity.WARNING)

@@ -15,7 +15,7 @@ from dwd.meta.core.control import commands
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.events.commands import Cause, RecordEvent, Severity
 from dwd.meta.core.control.rows import DeviceState, Liveness, NodeStanding
-from dwd.meta.core.control.settings.table import stored_text
+from dwd.meta.core.control.settings.table import read_setting
 from dwd.meta.core.tx import Reader
 
 _STANDINGS = {
@@ -52,14 +52,14 @@ def node_down_event(name: str) -> RecordEvent:
     return RecordEvent(kind="node.down", text=f"{name} stopped answering", about=about, severity=Severity.WARNING)
 
 
-def add_node(reader: Reader, command: commands.AddNode) -> Iterator[RecordEvent]:
+def node_added_events(reader: Reader, command: commands.AddNode) -> Iterator[RecordEvent]:
     if reader.row("SELECT 1 FROM nodes WHERE node = ?", (command.node,)) is None:
         yield node_joined_event(command.name)
     else:
-        yield from set_liveness(reader, commands.SetNodeLiveness(node=command.node, liveness=Liveness.UP))
+        yield from liveness_events(reader, commands.SetNodeLiveness(node=command.node, liveness=Liveness.UP))
 
 
-def update_node(reader: Reader, command: commands.UpdateNode) -> Iterator[RecordEvent]:
+def node_moved_events(reader: Reader, command: commands.UpdateNode) -> Iterator[RecordEvent]:
     for name, *before in reader.rows("SELECT name, grpc, zone, rack FROM nodes WHERE node = ?", (command.node,)):
         after = {"address": command.addresses.grpc, "zone": command.domain.zone, "rack": command.domain.rack}
         changes = [
@@ -72,30 +72,32 @@ def update_node(reader: Reader, command: commands.UpdateNode) -> Iterator[Record
             yield RecordEvent(kind="node.moved", text=text, about=(subjects.node(name),))
 
 
-def remove_node(reader: Reader, command: commands.RemoveNode) -> Iterator[RecordEvent]:
+def node_removed_events(reader: Reader, command: commands.RemoveNode) -> Iterator[RecordEvent]:
     for (name,) in reader.rows("SELECT name FROM nodes WHERE node = ?", (command.node,)):
         yield RecordEvent(kind="node.removed", text=f"{name} was removed", about=(subjects.node(name),))
 
 
-def set_liveness(reader: Reader, command: commands.SetNodeLiveness) -> Iterator[RecordEvent]:
+def liveness_events(reader: Reader, command: commands.SetNodeLiveness) -> Iterator[RecordEvent]:
     row = reader.row("SELECT name FROM nodes WHERE node = ? AND liveness <> ?", (command.node, command.liveness))
     if row is None:
         return
     node = subjects.node(row[0])
     if command.liveness is Liveness.DOWN:
-        announced = (kind for absence, kind in _ANNOUNCED.items() if stored_text(reader, key_of(absence, command.node)))
+        announced = (
+            kind for absence, kind in _ANNOUNCED.items() if read_setting(reader, key_of(absence, command.node))
+        )
         yield replace(node_down_event(row[0]), causes=tuple(Cause(about=node, kinds=(kind,)) for kind in announced))
     else:
         causes = (Cause(about=node, kinds=("node.down",)),)
         yield RecordEvent(kind="node.up", text=f"{row[0]} answers again", about=(node,), causes=causes)
 
 
-def set_standing(reader: Reader, command: commands.SetNodeStanding) -> Iterator[RecordEvent]:
+def node_drain_events(reader: Reader, command: commands.SetNodeStanding) -> Iterator[RecordEvent]:
     name, (kind, words) = node_name(reader, command.node), _STANDINGS[command.standing]
     yield RecordEvent(kind=kind, text=f"{name} {words}", about=(subjects.node(name),))
 
 
-def add_device(reader: Reader, command: commands.AddDevice) -> Iterator[RecordEvent]:
+def device_added_events(reader: Reader, command: commands.AddDevice) -> Iterator[RecordEvent]:
     name, about = _describe_device(reader, command.device, command.node)
     stored = reader.row("SELECT weight FROM devices WHERE device = ?", (command.device,))
     if stored is None:
@@ -106,7 +108,7 @@ def add_device(reader: Reader, command: commands.AddDevice) -> Iterator[RecordEv
         yield RecordEvent(kind="device.reweighted", text=text, about=about)
 
 
-def set_device_state(reader: Reader, command: commands.SetDeviceState) -> Iterator[RecordEvent]:
+def device_state_events(reader: Reader, command: commands.SetDeviceState) -> Iterator[RecordEvent]:
     row = reader.row("SELECT node FROM devices WHERE device = ?", (command.device,))
     if row is None or command.state not in _STATES:
         return
@@ -121,7 +123,7 @@ def set_device_state(reader: Reader, command: commands.SetDeviceState) -> Iterat
     )
 
 
-def set_device_draining(reader: Reader, command: commands.SetDeviceDraining) -> Iterator[RecordEvent]:
+def device_drain_events(reader: Reader, command: commands.SetDeviceDraining) -> Iterator[RecordEvent]:
     row = reader.row("SELECT node FROM devices WHERE device = ?", (command.device,))
     if row is not None:
         name, about = _describe_device(reader, command.device, row[0])
@@ -129,7 +131,7 @@ def set_device_draining(reader: Reader, command: commands.SetDeviceDraining) -> 
         yield RecordEvent(kind=f"device.{kind}", text=f"{name} {words}", about=about)
 
 
-def return_device(reader: Reader, command: commands.ReturnDevice) -> Iterator[RecordEvent]:
+def device_returned_events(reader: Reader, command: commands.ReturnDevice) -> Iterator[RecordEvent]:
     name, about = _describe_device(reader, command.device, command.node)
     causes = (Cause(about=about[0], kinds=("device.failed", "device.lost")),)
     yield RecordEvent(kind="device.recovered", text=f"{name} was found and serves again", about=about, causes=causes)
@@ -154,5 +156,5 @@ def absence_events(reader: Reader, command: SetSetting) -> Iterator[RecordEvent]
             continue
         elif not command.value:
             yield RecordEvent(kind="failover.ended", text=f"{name} leads and serves clients again", about=about)
-        elif not stored_text(reader, command.name):
+        elif not read_setting(reader, command.name):
             yield RecordEvent(kind="failover.began", text=f"{name} gives up its leaderships and clients", about=about)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from dwd.base.errors import AlreadyExists, Busy, Conflict, NotFound
 from dwd.base.migrations import Scope
-from dwd.base.units import first_few
+from dwd.base.units import join_first_few
 from dwd.meta.core.control.api_tokens import end_sign_on
 from dwd.meta.core.control.iam.entities import (
     BUILT_IN_POLICIES,
@@ -147,5 +147,5 @@ def _require_unused(reader: Reader, kind: Entity, name: str) -> None:
     if holders := [
         f"{entity.label} {label}" for entity in Entity for label in list_names(reader, entity, kind.reference(name))
     ]:
-        message = f"{kind.label} {name} is in use by {first_few(holders)}"
+        message = f"{kind.label} {name} is in use by {join_first_few(holders)}"
         raise Conflict("iam.in_use", message, hint="remove it from those first")

@@ -8,14 +8,14 @@ from dataclasses import replace
 from dwd.base.formats.classification import ALL_BUCKETS, CLASSIFICATION, RECORDS_VERSION, Classification
 from dwd.base.formats.compliance import Framework
 from dwd.base.frozen import frozen
-from dwd.base.settings.frameworks import scope_of
+from dwd.base.settings.frameworks import parse_framework_key
 from dwd.meta.core.control import commands
 from dwd.meta.core.control.commands import SetBucketDocument
 from dwd.meta.core.control.protections import regions, stored
 from dwd.meta.core.control.protections.entries import describe_removed, merge_classifications
 from dwd.meta.core.control.records.commands import SetRecord, SetRecords
 from dwd.meta.core.control.settings.commands import ChangeSettings
-from dwd.meta.core.control.settings.table import stored_text
+from dwd.meta.core.control.settings.table import read_setting
 from dwd.meta.core.control.state import Control
 from dwd.meta.core.tx import At, Reader, has_version
 
@@ -53,8 +53,8 @@ def find_affected(reader: Reader, command: commands.ClusterCommand) -> list[Clas
     ]
     if isinstance(command, ChangeSettings) and has_version(reader, RECORDS_VERSION):
         for key, value in {edit.key: edit.value for edit in command.edits}.items():
-            if scope := scope_of(key):
-                name, was_on, on = scope.bucket or ALL_BUCKETS, stored_text(reader, key) == "on", value == "on"
+            if scope := parse_framework_key(key):
+                name, was_on, on = scope.bucket or ALL_BUCKETS, read_setting(reader, key) == "on", value == "on"
                 affected.append(Switched(name=name, framework=scope.framework, was_on=was_on, on=on, by=command.by))
     return affected
 

@@ -32,7 +32,7 @@ from dwd.base.formats.classification import (
 )
 from dwd.base.formats.compliance import Framework
 from dwd.base.ids import Stamp
-from dwd.base.settings.frameworks import ENABLED, scope_of
+from dwd.base.settings.frameworks import ENABLED, parse_framework_key
 from dwd.meta.core.control.documents import VERSIONING
 from dwd.meta.core.control.events import of_cluster, table
 from dwd.meta.core.control.protections import stored
@@ -78,7 +78,7 @@ def start_replication(control: Control, at: At) -> None:
     for name in (ALL_BUCKETS, *stored.list_classified_buckets(control.tx)) if is_replicated(control.tx) else ():
         share(control, name, UNCLASSIFIED, stored.read(control.tx, name) or UNCLASSIFIED, at)
     for (key,) in list(control.tx.rows("SELECT name FROM settings WHERE value = 'on' ORDER BY 1")):
-        if scope := scope_of(key):
+        if scope := parse_framework_key(key):
             replicate_framework(control, scope.bucket or ALL_BUCKETS, scope.framework, at, on=True)
 
 
@@ -256,7 +256,7 @@ def _make_setting_key(name: str, framework: Framework) -> str:
 
 
 def _is_on(reader: Reader, name: str, framework: Framework) -> bool:
-    return settings.stored_text(reader, _make_setting_key(name, framework)) == "on"
+    return settings.read_setting(reader, _make_setting_key(name, framework)) == "on"
 
 
 def _switch_framework(control: Control, name: str, framework: Framework, at: At, *, on: bool) -> None:
@@ -267,7 +267,7 @@ def _switch_framework(control: Control, name: str, framework: Framework, at: At,
     change = ChangeSettings(
         edits=(SettingEdit(key=_make_setting_key(name, framework), value="on" if on else ""),), by=ANOTHER_REGION
     )
-    _ = table.write(control, list(of_cluster.change_settings(control.tx, change)), at, None)
+    _ = table.write(control, list(of_cluster.settings_changed_events(control.tx, change)), at, None)
     _ = settings.write_version(control, change, at)
     if not on:
         stored.record_ended_protections(control, name, [f"enforcement of {framework.label}"], at, by=ANOTHER_REGION)

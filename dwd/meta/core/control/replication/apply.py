@@ -40,7 +40,7 @@ def apply(control: Control, command: commands.FederationCommand, at: At) -> Rece
     return Receipt(index=at.index, stamp=at.stamp)
 
 
-def answer(reader: Reader, query: commands.FederationQuery) -> object:
+def run_query(reader: Reader, query: commands.FederationQuery) -> object:
     """Runs a federation query. It works in every version of the control group."""
     match query:
         case commands.GetCharter():

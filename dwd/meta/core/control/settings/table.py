@@ -10,7 +10,7 @@ from __future__ import annotations
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
 from dwd.base.formats.classification import RECORDS_VERSION
 from dwd.base.ids import Stamp, hex_id
-from dwd.base.settings.frameworks import scope_of
+from dwd.base.settings.frameworks import parse_framework_key
 from dwd.base.settings.keys import Scope, split_key
 from dwd.meta.core.control.settings.commands import (
     ChangeSettings,
@@ -63,14 +63,14 @@ def change_settings(control: Control, command: ChangeSettings, at: At) -> Receip
         check_name(key, "a setting's name")
         if value and not _outlives_its_bucket(tx, key):
             _require_owner(tx, split_key(key)[1])
-    require_room(tx, sum(bool(after) - bool(stored_text(tx, key)) for key, after in wanted.items()))
+    require_room(tx, sum(bool(after) - bool(read_setting(tx, key)) for key, after in wanted.items()))
     return Receipt(index=at.index, stamp=at.stamp, count=write_version(control, command, at))
 
 
 def write_version(control: Control, command: ChangeSettings, at: At) -> int:
     """Applies the edits without validation, and returns the resulting version."""
     tx, wanted, version = control.tx, {edit.key: edit.value for edit in command.edits}, _read_newest_version(control.tx)
-    changes = [(key, before, after) for key, after in wanted.items() if (before := stored_text(tx, key)) != after]
+    changes = [(key, before, after) for key, after in wanted.items() if (before := read_setting(tx, key)) != after]
     if not changes:
         return version
     for key, before, after in changes:
@@ -113,7 +113,7 @@ def delete_overrides(control: Control, scope: Scope) -> None:
         control.touched.add(Part.TOPOLOGY)
 
 
-def stored_text(reader: Reader, key: str) -> str:
+def read_setting(reader: Reader, key: str) -> str:
     """Returns a setting's stored value, or an empty string if it is not set."""
     row = reader.row("SELECT value FROM settings WHERE name = ?", (key,))
     return "" if row is None else str(row[0])
@@ -139,7 +139,7 @@ def _read_newest_version(reader: Reader) -> int:
 
 
 def _outlives_its_bucket(reader: Reader, key: str) -> bool:
-    scope = scope_of(key)
+    scope = parse_framework_key(key)
     return scope is not None and bool(scope.bucket) and has_version(reader, RECORDS_VERSION)
 
 

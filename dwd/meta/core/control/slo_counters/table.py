@@ -210,7 +210,7 @@ def _evict_idle_series(tx: Tx) -> None:
         tx.run("DELETE FROM tally_causes WHERE series = ?", evicted)
 
 
-def answer(reader: Reader, query: SumTallies | ListTallies) -> TallySumsAnswer | TallyRowsAnswer:
+def run_query(reader: Reader, query: SumTallies | ListTallies) -> TallySumsAnswer | TallyRowsAnswer:
     """Answers queries about SLO counters. Before their tables exist, it answers as if nothing was counted."""
     has_tables = has_version(reader, VERSION)
     if isinstance(query, ListTallies):

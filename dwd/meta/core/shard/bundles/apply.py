@@ -47,7 +47,7 @@ def add_to_bundle(shard: Shard, command: PutObject, member: BundleMember, at: At
     (stored,) = command.blocks
     if first:
         _create_bundle(shard, stored, command.bucket, command.bundle_key)
-    name = members.new_name(stored.block, at)
+    name = members.new_member_id(stored.block, at)
     members.add(shard, name, members.MemberRow(member, stored.block, 1, command.bucket, command.key.encode(), ""))
     return name
 
@@ -103,7 +103,9 @@ def _check_claims(shard: Shard, command: MoveMembers, moving: list[members.Membe
     bounds.require_trimmed(shard.tx)
     for row in moving:
         bundle = (
-            blocks.find_by_original_id(shard.tx, row.bundle) if foreign.is_claimed(shard.tx, row.member.block) else None
+            blocks.find_by_original_id(shard.tx, row.bundle)
+            if foreign.is_held_for_other_shards(shard.tx, row.member.block)
+            else None
         )
         if bundle is not None and bundle[blocks.KEY] != command.key.encode():
             raise Conflict("meta.member_claimed", "a member that other shards use keeps the key of its bundle")

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from dwd.base.blocks import BundleMember
 from dwd.base.errors import InvariantViolation
-from dwd.base.ids import BlockId, stamp_ms, stamp_of
+from dwd.base.ids import BlockId, stamp_from_unix_ms, stamp_ms
 from dwd.base.limits import ORPHAN_GRACE_SECONDS
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At, Reader, Row, Tx
@@ -32,7 +32,7 @@ class MemberRow(NamedTuple):
     storage_class: str
 
 
-def new_name(bundle: BlockId, at: At) -> BlockId:
+def new_member_id(bundle: BlockId, at: At) -> BlockId:
     """Returns an ID for a new bundle member.
 
     The log index makes it unique within the shard. The random half of the bundle's ID makes it unique across shards.
@@ -113,7 +113,7 @@ def remove_without_tombstone(shard: Shard, row: MemberRow) -> bool:
 def _spend(tx: Tx, bundle: BlockId, at: At) -> None:
     """Records a tombstone for an emptied bundle, and deletes a few expired ones."""
     tx.run("INSERT INTO spent_bundles VALUES (?)", (bundle,))
-    too_old = stamp_of(max(0, stamp_ms(at.stamp) - ORPHAN_GRACE_SECONDS * 1000))
+    too_old = stamp_from_unix_ms(max(0, stamp_ms(at.stamp) - ORPHAN_GRACE_SECONDS * 1000))
     tx.run(
         "DELETE FROM spent_bundles WHERE bundle IN"
         " (SELECT bundle FROM spent_bundles WHERE bundle < ? ORDER BY bundle LIMIT ?)",

@@ -57,7 +57,7 @@ def _search_page(reader: Reader, after: BlockId) -> BundleAnswer:
     return BundleAnswer(bundle=None, searched_to=page[-1][0] if page else b"")
 
 
-def find_names(reader: Reader, query: FindNames) -> NamesAnswer:
+def find_original_ids(reader: Reader, query: FindNames) -> NamesAnswer:
     if len(query.blocks) > QUERY_PAGE_MAX:
         raise InvalidArgument("meta.limit", f"a question names at most {QUERY_PAGE_MAX} blocks")
     bounds.require_trimmed(reader)
@@ -80,5 +80,5 @@ def _read_bundle(reader: Reader, block: BlockId) -> BundleRow | None:
         for entry in members.list_members(reader, name)
     )
     owned = OwnedBlock(stored=blocks.decode_stored_block(row), bucket=row[blocks.BUCKET], key=row[blocks.KEY].decode())
-    claimed = any(foreign.is_claimed(reader, entry.member.block) for entry in living)
+    claimed = any(foreign.is_held_for_other_shards(reader, entry.member.block) for entry in living)
     return BundleRow(name=name, owned=owned, members=living, claimed=claimed) if living else None

@@ -65,7 +65,7 @@ def answer(reader: Reader, query: HistoryQuery) -> ImagesAnswer | HoldsAnswer:
         case _ if not schema.is_supported(reader):
             raise Unavailable("meta.version_needed", f"backups need version {schema.VERSION} of a shard")
         case ScanVersions():
-            prefix, limit = query.prefix.encode(), read_objects.page_limit(query.limit)
+            prefix, limit = query.prefix.encode(), read_objects.cap_page_limit(query.limit)
             first, end = bounds.read_own_key_range(reader, query.bucket)
             key, version = max((prefix, 0), (first, 0), (query.after_key.encode(), query.after_version))
             rows = list(reader.rows(_SCAN, (query.bucket, key, min(end, prefix_end(prefix)), version, limit + 1)))
@@ -96,12 +96,12 @@ def _list_holds(reader: Reader) -> HoldsAnswer:
 
 
 def _read_history(reader: Reader, query: HistoryPage) -> ImagesAnswer:
-    limit = read_objects.page_limit(query.limit)
+    limit = read_objects.cap_page_limit(query.limit)
     after = (query.after, INTEGER_MAX if query.after_number is None else query.after_number)
     hold = reader.row("SELECT since FROM holds WHERE hold = ? AND broken = 0", (query.hold,))
     if hold is None or after < (hold[0], INTEGER_MAX):
         raise Conflict(HISTORY_LOST, f"the hold {query.hold} no longer has all changes", hint="take a new base")
-    own = bounds.bounds_of(reader).as_columns()  # the child of a split has its sibling's earlier changes too
+    own = bounds.read_bounds(reader).as_columns()  # the child of a split has its sibling's earlier changes too
     return _build_page(reader, list(reader.rows(_HISTORY, (query.hold, *after, query.through, *own, limit + 1))), limit)
 
 

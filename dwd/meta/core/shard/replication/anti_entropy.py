@@ -40,7 +40,7 @@ WHERE e.bucket = ?1 AND e.leaf = ?3
 """
 
 
-def answer(reader: Reader, query: SurveyQuery) -> object:
+def run_query(reader: Reader, query: SurveyQuery) -> object:
     """Runs an anti-entropy query, and raises the errors that the query documents.
 
     Until the shard has removed its sibling's rows after a split, only queries for single keys are answered.

@@ -33,7 +33,7 @@ def apply(shard: Shard, command: commands.SharedCommand, at: At) -> Receipt:  # 
             return bucket_setup.start_replication(shard, command, at)
         case commands.ForgetBucket():
             return bucket_setup.delete_replication_state(shard, command, at)
-        case _ if not shard.region_for(command.bucket):
+        case _ if not shard.own_region_if_replicated(command.bucket):
             raise entries.make_not_replicated_error(command.bucket)
         case commands.MergeRemote() if is_draft(command.slot):
             return drafts.receive(shard, command, at)

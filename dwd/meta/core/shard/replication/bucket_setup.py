@@ -84,7 +84,7 @@ def start_replication(shard: Shard, command: ShareBucket, at: At) -> Receipt:
 
 def initial_register(shard: Shard, bucket: str, stamp: int) -> Register:
     """Returns the initial CRDT state for a version written at `stamp`, before its bucket was replicated."""
-    return Register(dot=dot_at(stamp, shard.region_for(bucket)))
+    return Register(dot=dot_at(stamp, shard.own_region_if_replicated(bucket)))
 
 
 def backfill_entries(shard: Shard, command: AdoptVersions, at: At) -> Receipt:

@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from dwd.base.crdt import merkle, resolutions
-from dwd.base.crdt.register import Register, displaces
+from dwd.base.crdt.register import Register, overwrites_unseen
 from dwd.base.ids import stamp_ms
 from dwd.base.versions import NULL_VERSION, Versioning, conflict_version_id
 from dwd.meta.core.shard.replication import entries, slots
@@ -44,7 +44,7 @@ def record_losing_write(
     if found is not None and not found.marker:
         # The resolving region also recorded the winner that it replaced, but that may lack edits or never arrive.
         is_put_aside = resolutions.replaces_client_write(there, here) and has_version(shard.tx, REPLACEMENTS_VERSION)
-        is_kept = displaces(there, here) or is_put_aside
+        is_kept = overwrites_unseen(there, here) or is_put_aside
         return add_record(shard, bucket, slot.key, here, there, found, at) if is_kept else 0
     trace = resolutions.build_deletion_trace(here, there) if slot.name == NULL_VERSION else None
     beside = Slot(key=slot.key, name=conflict_version_id(here.dot))
@@ -104,7 +104,7 @@ def undo_resolution(shard: Shard, bucket: str, key: str, versioning: Versioning,
     version = slots.find(shard.tx, bucket, slot)
     if version is None or not any(map(_is_losing_deletion, _find_successors(shard.tx, bucket, key, old.register))):
         return
-    if version.lock.protects(stamp_ms(at.stamp)):
+    if version.lock.forbids_deletion(stamp_ms(at.stamp)):
         return
     tombstone = resolutions.build_resolution(old.register, entries.next_change_id(shard, bucket, at), deleted=True)
     keep_as = add_record(shard, bucket, key, old.register, tombstone, version, at)

@@ -56,7 +56,7 @@ def make_not_replicated_error(bucket: str) -> Unavailable:
 def next_change_id(shard: Shard, bucket: str, at: At, *, above: int = 0) -> Stamp:
     """Returns the dot (timestamp and region) of the bucket's next change. It stays the same until `put` is called."""
     (head,) = shard.tx.row("SELECT head FROM shares WHERE bucket = ?", (bucket,)) or (0,)
-    return next_dot(max(head, above), at.stamp, shard.region_for(bucket))
+    return next_dot(max(head, above), at.stamp, shard.own_region_if_replicated(bucket))
 
 
 def put(

@@ -21,7 +21,7 @@ _VERSIONED = "SELECT 1 FROM versions WHERE bucket = ? AND key = ?"
 def drop_copies(shard: Shard, command: DropCopies, at: At) -> Receipt:
     tx, bucket, dropped = shard.tx, command.bucket, 0
     for copy in command.copies:
-        shard.require_own(bucket, copy.slot.key.encode())
+        shard.require_key_in_shard(bucket, copy.slot.key.encode())
     for copy in command.copies[:STEP_ROWS]:
         key, entry = copy.slot.key.encode(), entries.find(tx, bucket, copy.slot)
         if entry is None or entry.changed != copy.changed:
@@ -47,14 +47,21 @@ def _replace_with_tombstone(shard: Shard, bucket: str, entry: SharedEntry, lost_
     """
     slot, keep_as = entry.slot, 0
     if (version := slots.find(shard.tx, bucket, slot)) is not None:
-        if version.lock.protects(stamp_ms(at.stamp)):
+        if version.lock.forbids_deletion(stamp_ms(at.stamp)):
             return False
         if lost_to and not version.marker and not is_hidden_version(slot.name):
             keep_as = conflict_records.add_record(
                 shard, bucket, slot.key, entry.register, Register(dot=lost_to), version, at
             )
     _remove_local_version(shard, bucket, entry, at, keep_as=keep_as, notifies=True)
-    entries.put(shard, bucket, slot, Register(dot=lowest_dot(shard.region_for(bucket)), deleted=True), at, old=entry)
+    entries.put(
+        shard,
+        bucket,
+        slot,
+        Register(dot=lowest_dot(shard.own_region_if_replicated(bucket)), deleted=True),
+        at,
+        old=entry,
+    )
     return True
 
 

@@ -50,7 +50,7 @@ def is_filtered_out(reader: Reader, bucket: str, filters: str, entry: SharedEntr
     return not any(tags.items() <= version_tags.items() for tags in wanted)
 
 
-def rank_of(slot: Slot, dated: int) -> int:
+def version_sort_key(slot: Slot, dated: int) -> int:
     """Returns a version's sort position within its key. A conflict record gets 0, because it supersedes nothing."""
     return 0 if is_hidden_version(slot.name) else dated if slot.name == NULL_VERSION else slot.name
 

@@ -42,7 +42,7 @@ def stage_remote_block(shard: Shard, command: StageRemote, at: At) -> Receipt:
     if _staged_bytes(shard.tx, target) != command.within:
         raise Busy("geo.piece_misplaced", "another sender is ahead with this version")
 
-    staged = lists.find_or_new(shard, target, command.bucket, key)
+    staged = lists.find_or_start_list(shard, target, command.bucket, key)
     lists.append(
         shard, staged, (command.block,), at, hold=False, salt=command.salt, storage_class=command.storage_class
     )

@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from dwd.base.crdt.notes import UNEDITED, edit_notes
 from dwd.base.crdt.register import overwrite
-from dwd.base.crdt.resolutions import expire, mark_for_deletion
+from dwd.base.crdt.resolutions import build_expiry_tombstone, mark_for_deletion
 from dwd.base.ids import stamp_ms
 from dwd.base.versions import NULL_VERSION, Lock
 from dwd.meta.core.shard.replication import entries, version_notes
@@ -27,13 +27,17 @@ def make_version_time(shard: Shard, bucket: str, at: At) -> At:
 
     In a replicated bucket, the timestamp also identifies this region (it is a CRDT dot).
     """
-    return At(index=at.index, stamp=entries.next_change_id(shard, bucket, at)) if shard.region_for(bucket) else at
+    return (
+        At(index=at.index, stamp=entries.next_change_id(shard, bucket, at))
+        if shard.own_region_if_replicated(bucket)
+        else at
+    )
 
 
 def record_write(shard: Shard, bucket: str, key: bytes, name: int, at: At, *, size: int = 0, etag: str = "") -> None:
     """Records a new version or delete marker. `at` comes from `make_version_time`."""
     shard.trackers.record_change(bucket, key, name)
-    if shard.region_for(bucket):
+    if shard.own_region_if_replicated(bucket):
         slot = Slot(key=key.decode(), name=name)
         old = entries.find(shard.tx, bucket, slot)
         register = overwrite(None if old is None else old.register, at.stamp)
@@ -47,14 +51,18 @@ def record_deletion(shard: Shard, bucket: str, key: bytes, name: int, at: At, *,
     version, so that a newer write in another region wins over it.
     """
     shard.trackers.record_change(bucket, key, name, deleted=True)
-    if shard.region_for(bucket):
+    if shard.own_region_if_replicated(bucket):
         slot = Slot(key=key.decode(), name=name)
         old = entries.find(shard.tx, bucket, slot)
         dot = entries.next_change_id(shard, bucket, at)
         current = None if old is None else old.register
         if current is not None and name == NULL_VERSION and has_version(shard.tx, LOSER_DELETED_VERSION):
             current = mark_for_deletion(current)
-        register = expire(current, dot) if expired and current is not None else overwrite(current, dot, deleted=True)
+        register = (
+            build_expiry_tombstone(current, dot)
+            if expired and current is not None
+            else overwrite(current, dot, deleted=True)
+        )
         entries.put(shard, bucket, slot, register, at, old=old)
 
 
@@ -72,7 +80,7 @@ def record_edit(
     """Records a change to a version's headers or lock. Fields in `repeated` count as written even if unchanged."""
     shard.trackers.record_change(bucket, key, name)
     slot = Slot(key=key.decode(), name=name)
-    old = entries.find(shard.tx, bucket, slot) if shard.region_for(bucket) else None
+    old = entries.find(shard.tx, bucket, slot) if shard.own_region_if_replicated(bucket) else None
     if old is None:
         return  # no other region has the version: AdoptVersions will replicate its current state
     old_values, new_values = version_notes.encode_note_values(*before), version_notes.encode_note_values(*after)
@@ -94,5 +102,5 @@ def record_edit(
 
 def compliance_until(shard: Shard, bucket: str, key: str, name: int) -> int:
     """Returns the time (Unix ms) until which any region has put the version under compliance retention, or 0."""
-    entry = entries.find(shard.tx, bucket, Slot(key=key, name=name)) if shard.region_for(bucket) else None
+    entry = entries.find(shard.tx, bucket, Slot(key=key, name=name)) if shard.own_region_if_replicated(bucket) else None
     return 0 if entry is None else version_notes.compliance_until(entry.register.notes)

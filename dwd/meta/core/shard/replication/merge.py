@@ -183,9 +183,10 @@ def _require_unlocked(found: versions.Version, here: Register, there: Register, 
     locking = [here.dot, *(note.dot for note in here.notes.kept if note.name in version_notes.OF_LOCKS)]
     known = all(covers(there.vector, dot) for dot in locking)
     binding = (
-        replace(found.lock, hold=False).protects(now, bypass=True) or version_notes.compliance_until(here.notes) > now
+        replace(found.lock, hold=False).forbids_deletion(now, bypass=True)
+        or version_notes.compliance_until(here.notes) > now
     )
-    if binding or (found.lock.protects(now) and not known):
+    if binding or (found.lock.forbids_deletion(now) and not known):
         raise PermissionDenied(
             "objects.locked",
             "the version was deleted in one region and is locked in another",

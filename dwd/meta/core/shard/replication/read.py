@@ -75,9 +75,9 @@ def answer(reader: Reader, query: queries.SharedQuery) -> object:  # noqa: C901,
     if not schema.is_supported(reader):
         raise Unavailable("meta.version_needed", f"regions need version {schema.VERSION} of a shard")
     if isinstance(query, SurveyQuery):
-        return anti_entropy.answer(reader, query)
+        return anti_entropy.run_query(reader, query)
     if isinstance(query, ConflictQuery):
-        return read_conflicts.answer(reader, query)
+        return read_conflicts.run_query(reader, query)
     match query:
         case queries.FindEntries():
             matches = (_find_entry(reader, query.bucket, slot) for slot in query.slots)
@@ -188,10 +188,10 @@ def _load_entry_data(reader: Reader, bucket: str, entry: SharedEntry, offset: in
     row = result.object
     if row is None:
         raise InvariantViolation("an entry references a missing version", bucket=bucket)
-    return Parcel(entry=entry, content=content_of(reader, row), inline=result.inline, blocks=result.blocks)
+    return Parcel(entry=entry, content=read_version_metadata(reader, row), inline=result.inline, blocks=result.blocks)
 
 
-def content_of(reader: Reader, row: ObjectRow) -> Content:
+def read_version_metadata(reader: Reader, row: ObjectRow) -> Content:
     """Converts an object row to `Content`, and adds the parts of its manifest."""
     parts = read_objects.read_part_details(reader, row.manifest) if row.part_count else []
     return Content(
@@ -212,7 +212,7 @@ def _list_due_retries(reader: Reader, query: queries.DueDebts) -> queries.DebtsA
         "SELECT key, slot, changed, due, reason, parked, forced FROM debts"
         f" WHERE bucket = ? AND region = ? AND large = ? AND due <= ? AND {bounds.own_rows_sql(reader)}"
         " ORDER BY due LIMIT ?",
-        (query.bucket, query.region, int(query.large), query.now_unix_ms, read_objects.page_limit(query.limit)),
+        (query.bucket, query.region, int(query.large), query.now_unix_ms, read_objects.cap_page_limit(query.limit)),
     )
     debts = tuple(
         Debt(

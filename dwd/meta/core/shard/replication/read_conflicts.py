@@ -7,7 +7,7 @@ from typing import assert_never
 
 from dwd.base.crdt.clock import dot_at
 from dwd.base.crdt.register import Register
-from dwd.base.crdt.resolutions import holds_restored_version, is_overtaken
+from dwd.base.crdt.resolutions import holds_restored_version, is_settled_by_client
 from dwd.base.ids import RegionId
 from dwd.base.versions import LATEST, NULL_VERSION, conflict_version_id
 from dwd.meta.core.shard import read_objects
@@ -31,7 +31,7 @@ WHERE bucket = ? AND {own} ORDER BY number
 """
 
 
-def answer(reader: Reader, query: asked.ConflictQuery) -> object:
+def run_query(reader: Reader, query: asked.ConflictQuery) -> object:
     """Lists or counts the open conflicts, or lists past decisions."""
     own = bounds.own_rows_sql(reader)
     match query:
@@ -67,10 +67,10 @@ def find(reader: Reader, bucket: str, slot: Slot) -> asked.ConflictRecord | None
     Returns None if the conflict is not open, or if the bucket's replication state is being deleted.
     """
     entry, own = entries.find(reader, bucket, slot), _read_own_region(reader, bucket)
-    lost = read_objects.head(reader, HeadObject(bucket=bucket, key=slot.key, version=slot.name)).object
+    lost = read_objects.head_object(reader, HeadObject(bucket=bucket, key=slot.key, version=slot.name)).object
     if entry is None or lost is None or not own:
         return None
-    latest = read_objects.head(reader, HeadObject(bucket=bucket, key=slot.key, version=LATEST)).object
+    latest = read_objects.head_object(reader, HeadObject(bucket=bucket, key=slot.key, version=LATEST)).object
     holding = contested = entries.find(reader, bucket, Slot(key=slot.key, name=NULL_VERSION))
     if latest is not None and latest.version != NULL_VERSION:
         holding = entries.find(reader, bucket, Slot(key=slot.key, name=latest.version))
@@ -85,8 +85,8 @@ def find(reader: Reader, bucket: str, slot: Slot) -> asked.ConflictRecord | None
         current=current,
         current_row=latest,
         recorded=entry.changed,
-        is_early=is_early and not (loser.is_unvoted and has_version(reader, DROP_COPIES_VERSION)),
-        is_overtaken=winner is None or is_overtaken(loser, winner) or superseded(loser),
+        is_early=is_early and not (loser.lacked_quorum and has_version(reader, DROP_COPIES_VERSION)),
+        is_overtaken=winner is None or is_settled_by_client(loser, winner) or superseded(loser),
         is_current_overtaken=current is not None and holds_restored_version(current) and superseded(current),
         is_loser_deleted=has_version(reader, asked.LOSER_DELETED_VERSION)
         and conflict_records.is_deleted(reader, bucket, slot.key, loser, winner),

@@ -28,7 +28,7 @@ def apply(shard: Shard, command: commands.ReshardingCommand, at: At) -> Receipt:
             return trim.trim(shard, command, at)
         case commands.EndClaims():
             bounds.require_trimmed(shard.tx)  # a claim that is yet to be made would never end
-            count = sum(references.end_claim(shard, name, at) for name in command.names)
+            count = sum(references.release_for_other_shards(shard, name, at) for name in command.names)
         case commands.ForgetNames():
             unused = [(name,) for name in command.names]
             shard.tx.run_many("DELETE FROM foreign_names WHERE name = ? AND refs = 0", unused)

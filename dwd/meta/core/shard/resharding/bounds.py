@@ -59,7 +59,7 @@ class Bounds(NamedTuple):
 EVERYTHING = Bounds()
 
 
-def bounds_of(reader: Reader) -> Bounds:
+def read_bounds(reader: Reader) -> Bounds:
     row = reader.row("SELECT start, end FROM bounds") if schema.is_supported(reader) else None
     return EVERYTHING if row is None else Bounds(*row)
 
@@ -83,7 +83,9 @@ def read_own_key_range(reader: Reader, bucket: str) -> tuple[bytes, bytes]:
     return (read_trim_bounds(reader) or EVERYTHING).bucket_key_range(bucket)
 
 
-def scan_range(reader: Reader, bucket: str, prefix: bytes, after: bytes, delimiter: bytes = b"") -> tuple[bytes, bytes]:
+def read_listing_range(
+    reader: Reader, bucket: str, prefix: bytes, after: bytes, delimiter: bytes = b""
+) -> tuple[bytes, bytes]:
     """Returns the range [first, end) of this shard's keys that a listing after `after` must scan."""
     first, end = read_own_key_range(reader, bucket)
     return max(first, page_start_key(after, prefix, delimiter)), min(end, prefix_end(prefix))

@@ -48,5 +48,5 @@ def change_refs(tx: Tx, name: BlockId, change: int) -> None:
     store_reference(tx, row._replace(refs=row.refs + change))
 
 
-def is_claimed(reader: Reader, name: BlockId) -> bool:
+def is_held_for_other_shards(reader: Reader, name: BlockId) -> bool:
     return schema.is_supported(reader) and reader.row("SELECT 1 FROM claims WHERE name = ?", (name,)) is not None

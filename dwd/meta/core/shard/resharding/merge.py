@@ -81,7 +81,7 @@ def prepare_parents(left: Tx, right: Tx, at: At) -> None:
     if has_version(left, INHERITED_VERSION):
         # A split claims nothing for the history. Without a claim, giving up a manifest below would collect its blocks.
         for (name,) in list(left.rows("SELECT name FROM foreign_names WHERE refs > 0 ORDER BY name")):
-            references.claim(right_shard, name)
+            references.hold_for_other_shards(right_shard, name)
     for manifest, refs in list(right.rows("SELECT manifest, refs FROM manifests ORDER BY manifest")):
         left.run("UPDATE manifests SET refs = refs + ? WHERE manifest = ?", (refs, manifest))
         if left.changed():

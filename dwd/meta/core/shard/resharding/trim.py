@@ -156,7 +156,7 @@ def _trim_content(shard: Shard, row: Row, at: At) -> int:
     if inline_id is not None:
         shard.tx.run("DELETE FROM inline_data WHERE id = ?", (inline_id,))
     elif manifest is not None:
-        drain.queue(shard, drain.DrainKind.CLAIM, manifest)
+        drain.queue_cleanup(shard, drain.DrainKind.CLAIM, manifest)
     names = extents.decode_block_ids(named or b"")
     for name in names:
         _drop_reference(shard, name, at)
@@ -170,14 +170,14 @@ def _drop_reference(shard: Shard, name: BlockId, at: At) -> None:
     """
     foreign_row = references.remove_sibling_row(shard, name)
     if foreign_row is None:
-        references.claim(shard, name)
+        references.hold_for_other_shards(shard, name)
         references.release(shard, name, at)
     elif foreign_row.refs > 1:
         foreign.store_reference(shard.tx, foreign_row._replace(refs=foreign_row.refs - 1))
 
 
 def _trim_upload(shard: Shard, row: Row, _at: At) -> int:
-    drain.queue(shard, drain.DrainKind.CLAIM, row[2])
+    drain.queue_cleanup(shard, drain.DrainKind.CLAIM, row[2])
     return 0
 
 
@@ -190,7 +190,7 @@ def _trim_leased_list(shard: Shard, row: Row, _at: At) -> int:
 def _trim_claim(shard: Shard, row: Row, at: At) -> int:
     """Releases a reference held for other shards since an earlier split, if the sibling now owns the block."""
     references.convert_to_foreign(shard, row[0])
-    return 0 if references.is_own(shard, row[0]) else references.end_claim(shard, row[0], at)
+    return 0 if references.is_own(shard, row[0]) else references.release_for_other_shards(shard, row[0], at)
 
 
 def _trim_block(shard: Shard, row: Row, _at: At) -> int:

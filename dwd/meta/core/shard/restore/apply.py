@@ -24,7 +24,7 @@ from dwd.meta.core.shard import blocks, objects, read_objects, references, versi
 from dwd.meta.core.shard.queries import HeadObject
 from dwd.meta.core.shard.replication import inbound, local_writes, slots, version_notes
 from dwd.meta.core.shard.replication.commands import MergeRemote
-from dwd.meta.core.shard.replication.read import content_of
+from dwd.meta.core.shard.replication.read import read_version_metadata
 from dwd.meta.core.shard.replication.rows import HERE
 from dwd.meta.core.shard.restore import trackers
 from dwd.meta.core.shard.restore.commands import (
@@ -36,7 +36,7 @@ from dwd.meta.core.shard.restore.commands import (
     PlacingCommand,
     StageSaved,
     VersionPlacement,
-    staging_dot,
+    make_staging_id,
 )
 from dwd.meta.core.shard.restore.read import find_existing_version
 from dwd.meta.core.shard.state import Shard
@@ -123,12 +123,12 @@ def _should_restore(shard: Shard, command: PlaceVersions, placement: VersionPlac
     if trackers.is_touched(shard.tx, command.job, bucket, key, LATEST if placement.over else placement.slot.name):
         return False
     if placement.repairs:
-        row = read_objects.head(
+        row = read_objects.head_object(
             shard.tx, HeadObject(bucket=bucket, key=placement.slot.key, version=placement.slot.name)
         ).object
         return (
             row is not None
-            and replace(content_of(shard.tx, row), sealing=placement.content.sealing) == placement.content
+            and replace(read_version_metadata(shard.tx, row), sealing=placement.content.sealing) == placement.content
         )
     if not placement.over:
         return find_existing_version(shard.tx, bucket, placement.slot, placement.content.modified) is None
@@ -174,7 +174,7 @@ def _build_merge_command(command: PlaceVersions, placement: VersionPlacement) ->
         created=Stamp(0),
         versioning=command.versioning,
         slot=placement.slot.name,
-        register=Register(dot=staging_dot(command.job, over=bool(placement.over))),
+        register=Register(dot=make_staging_id(command.job, over=bool(placement.over))),
         source=HERE,
         vouched=Stamp(0),
         inline=placement.inline,

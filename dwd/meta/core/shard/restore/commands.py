@@ -51,7 +51,7 @@ class CloseVigil:
 class StageSaved:
     """Stages one block of a large version that is being restored.
 
-    `piece.dot` must come from `staging_dot`. The command fails with the same errors as StageRemote.
+    `piece.dot` must come from `make_staging_id`. The command fails with the same errors as StageRemote.
     """
 
     job: JobId
@@ -147,7 +147,7 @@ class InspectVersions(ShardQuery[InspectionAnswer]):
 PlacingCommand = OpenVigil | CloseVigil | StageSaved | PlaceVersions
 
 
-def staging_dot(job: JobId, *, over: bool) -> Stamp:
+def make_staging_id(job: JobId, *, over: bool) -> Stamp:
     """Returns a substitute for a write's ID (dot), from which a restore derives unique IDs for its block lists.
 
     The value is far below the ID of any real write.

@@ -6,7 +6,7 @@ from dwd.base.errors import Unavailable
 from dwd.base.versions import NULL_VERSION
 from dwd.meta.core.shard import read_objects, versions
 from dwd.meta.core.shard.queries import PAGE_BYTES_MAX, GetObject, HeadObject
-from dwd.meta.core.shard.replication.read import content_of
+from dwd.meta.core.shard.replication.read import read_version_metadata
 from dwd.meta.core.shard.replication.rows import Slot
 from dwd.meta.core.shard.restore import trackers
 from dwd.meta.core.shard.restore.commands import (
@@ -41,7 +41,7 @@ def inspect(reader: Reader, query: InspectVersions) -> InspectionAnswer:
             weight += sum(ROW_BYTES + len(block.owned.key) for block in result.blocks)
         if weight > PAGE_BYTES_MAX:
             break
-    noted = trackers.count(reader, query.job, query.count_up_to) if query.count_up_to > 0 else 0
+    noted = trackers.count_changed_versions(reader, query.job, query.count_up_to) if query.count_up_to > 0 else 0
     return InspectionAnswer(found=tuple(results), watching=bool(since), noted=noted)
 
 
@@ -69,10 +69,10 @@ def _inspect_version(reader: Reader, query: InspectVersions, sought: SoughtVersi
             reader, GetObject(bucket=bucket, key=slot.key, version=version.name, limit=BLOCKS_MAX)
         )
     else:
-        result = read_objects.head(reader, HeadObject(bucket=bucket, key=slot.key, version=version.name))
+        result = read_objects.head_object(reader, HeadObject(bucket=bucket, key=slot.key, version=version.name))
     return InspectedVersion(
         touched=touched,
-        content=None if result.object is None else content_of(reader, result.object),
+        content=None if result.object is None else read_version_metadata(reader, result.object),
         name=version.name,
         earlier=version.content.changed < since,
         inline=result.inline,

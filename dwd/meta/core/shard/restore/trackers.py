@@ -95,7 +95,7 @@ def is_touched(reader: Reader, job: int, bucket: str, key: bytes, name: int) -> 
     return reader.row(statement, (job, bucket, key, *names)) is not None
 
 
-def count(reader: Reader, job: int, limit: int) -> int:
+def count_changed_versions(reader: Reader, job: int, limit: int) -> int:
     """Returns how many versions a tracker has noted, up to `limit`."""
     ((total,),) = reader.rows("SELECT count(*) FROM (SELECT 1 FROM touches WHERE job = ? LIMIT ?)", (job, limit))
     return int(total)

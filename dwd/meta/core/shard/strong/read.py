@@ -44,7 +44,7 @@ def _answer_for_bucket(reader: Reader, query: commands.PactQuery) -> object:  # 
         case commands.GetFooting():
             return _read_proposer_state(reader, query)
         case commands.ListNews():
-            keys = bounds.scan_range(reader, query.bucket, query.prefix.encode(), query.after.encode())
+            keys = bounds.read_listing_range(reader, query.bucket, query.prefix.encode(), query.after.encode())
             rows = reader.rows(_NEWS, (query.era, query.region, *keys, commands.NEWS_MAX))
             return commands.NewsPage(news=tuple(KeyNews(key=key.decode(), ballot=ballot) for key, ballot in rows))
         case commands.SiftNews():
@@ -63,13 +63,13 @@ def _answer_for_bucket(reader: Reader, query: commands.PactQuery) -> object:  # 
 
 
 def _list_votes(reader: Reader, query: commands.ListVotes) -> commands.VotesPage:
-    own = bounds.scan_range(reader, query.bucket, b"", query.after.encode())
+    own = bounds.read_listing_range(reader, query.bucket, b"", query.after.encode())
     keys = [key.decode() for (key,) in reader.rows(_VOTED, (query.era, *own, commands.VOTES_MAX))]
     return commands.VotesPage(votes=tuple(NamedVote(key=key, vote=votes.find(reader, query.era, key)) for key in keys))
 
 
 def _count_unused_votes(reader: Reader, query: commands.CountUnusedVotes) -> commands.UnusedVotesPage:
-    own = bounds.scan_range(reader, query.bucket, b"", query.after.encode())
+    own = bounds.read_listing_range(reader, query.bucket, b"", query.after.encode())
     ((rows, used, last),) = reader.rows(_UNUSED, (query.era, *own, commands.COUNTED_VOTES_MAX))
     return commands.UnusedVotesPage(rows=rows - used, last=last.decode() if rows == commands.COUNTED_VOTES_MAX else "")
 

@@ -67,7 +67,10 @@ def apply_chosen_value(shard: Shard, command: EnactDecree, at: At) -> Receipt:
     vote = find(shard.tx, pact.era, command.key)
     if ballot > vote.accepted:
         vote = replace(vote, promised=max(vote.promised, ballot), accepted=ballot, decree=command.decree)
-    if shard.region_for(pact.bucket) in pact.holders and bucket_configs.config_epoch_of(shard, pact.bucket) == pact.era:
+    if (
+        shard.own_region_if_replicated(pact.bucket) in pact.holders
+        and bucket_configs.config_epoch_of(shard, pact.bucket) == pact.era
+    ):
         sent = pending_events.emit_decided_events(shard, pact.bucket, command.key.encode(), command.decree)
         if ballot > vote.shown and drafts.publish_value(
             shard, pact.bucket, command.key, command.decree, at, notifies=not sent

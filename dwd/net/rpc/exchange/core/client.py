@@ -114,7 +114,7 @@ class ClientCore(Generic[Q, T, W]):
         return len(self._waiting)
 
     @property
-    def under_way_bytes(self) -> int:
+    def in_flight_bytes(self) -> int:
         """The bytes of sent requests, plus those reserved for their responses."""
         return self._in_flight_bytes
 

@@ -88,7 +88,7 @@ class ServerCore(Generic[R, A]):
         return self._held
 
     @property
-    def open_calls(self) -> int:
+    def unanswered_count(self) -> int:
         """The number of unanswered requests."""
         return len(self._open)
 

@@ -250,7 +250,7 @@ async def test_older_verbs_are_checked_and_kept_in_the_same_history(desk: Desk) 
         await LifecycleServicer(context).SetLifecycleDay(lifecycle_pb2.SetLifecycleDayRequest(seconds=60), call)
         await LayoutsServicer(context).SetLayoutAutomatic(layout_pb2.SetLayoutAutomaticRequest(), call)
     await keys.set_defaults(context, compression=3, encryption="on", by="operator/ann")
-    assert DEFAULT_ENCRYPTION.of(context.meta.view.topology())
+    assert DEFAULT_ENCRYPTION.effective_value(context.meta.view.topology())
     await storage_classes.set_storage_class(context, "GLACIER", "rs-6-3", by="operator/ann")
     assert [(version, name, after) for version, _, name, _, after in await desk.history()] == [
         (8, "storage_class.GLACIER", "rs-6-3"),

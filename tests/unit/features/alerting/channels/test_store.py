@@ -64,7 +64,7 @@ async def test_heartbeat_is_pinged_only_while_the_node_watches(node: ObjectNode)
         await store.add(*channel_to(broken, name="a", genie=OpsGenieOptions(heartbeat="other")), replace=False)
         await store.add(*channel_to(genie, name="b", genie=OpsGenieOptions(heartbeat="dwd lab")), replace=False)
         await store.add(*channel_to(genie, name="c"), replace=False)
-        await until(lambda: len(store.known()) == 3)
+        await until(lambda: len(store.list_local()) == 3)
         await worker.work()
         assert genie.calls == []
         watching = True

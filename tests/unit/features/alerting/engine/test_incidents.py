@@ -114,7 +114,7 @@ async def test_alert_is_sent_when_it_outlasts_its_silence(cluster: AlertCluster)
     cluster.hold(DISK, disk="12")
     await sleep(55)
     snapshot = await cluster.service.snapshot()
-    assert (snapshot.muting.reason(snapshot.alerts[0]), cluster.receivers["chat"].messages) == ("silence s1", [])
+    assert (snapshot.muting.why_muted(snapshot.alerts[0]), cluster.receivers["chat"].messages) == ("silence s1", [])
     await sleep(10)
     assert (cluster.receivers["chat"].actions, (await cluster.stored()).silences) == (["trigger"], {})
 

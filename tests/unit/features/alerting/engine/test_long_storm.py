@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 from dwd.features.alerting.channels.core.channel import Channel, Kind
 from dwd.features.alerting.channels.core.notification import Action, Delivered
 from dwd.features.alerting.core.conditions.condition import ConditionResult, Instance
@@ -23,7 +23,7 @@ def test_long_storm_pages_hourly_and_every_page_is_resolved() -> None:
         down = range(min(minute // 5, 36) if minute < 200 else 0)
         instances = tuple(Instance(labels=(("node", f"n{one}"),), value=1, explanation="") for one in down)
         draft = Draft(stored, 1_800_000_000_000 + minute * 60_000)
-        finish(
+        run_to_completion(
             rounds.run_round(
                 draft, config, [RuleResult(rule=rules["NodeDown"], findings=ConditionResult(instances=instances))]
             )

@@ -101,8 +101,10 @@ async def test_dead_letters_go_when_they_are_dropped_or_their_channel_is(cluster
     cluster.hold(DISK, disk="1")
     await sleep(SETTLED)
     with pytest.raises(Conflict, match="d1 is still being retried"):
-        await cluster.change(lambda draft: outbox.drop(draft, ["d1"], "", by="ann"))
-    assert [one.name for one in await cluster.change(lambda draft: outbox.drop(draft, (), "", by="ann"))] == ["d2"]
+        await cluster.change(lambda draft: outbox.drop_dead_letters(draft, ["d1"], "", by="ann"))
+    assert [
+        one.name for one in await cluster.change(lambda draft: outbox.drop_dead_letters(draft, (), "", by="ann"))
+    ] == ["d2"]
     del cluster.receivers["chat"]
     await sleep(5)
     assert (await states_of(cluster), cluster.records("alerts/message/")) == (["firing"], ())

@@ -19,7 +19,7 @@ from dwd.base.errors import StorageFailed
 from dwd.base.formats.compliance import CheckId
 from dwd.base.ids import NodeId
 from dwd.base.units import GIB
-from dwd.base.work import finish
+from dwd.base.work import run_to_completion
 from dwd.blocks.devices import device as devices
 from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.service import LocalFragments
@@ -157,17 +157,17 @@ async def test_replica_stays_leaderless_and_quarantined_until_the_others_return(
         for other in others:
             await other.crash()
         await until(lambda: not left.host.leader_node(GROUP))
-        seen = list(finish(node.group_gauges(left.host, (), 0)))
+        seen = list(run_to_completion(node.group_gauges(left.host, (), 0)))
         alerts.report(lambda: iter(seen))
         await alerts.fires("GroupsWithoutLeader")
         await alerts.is_quiet("ReplicaBroken")
         await left.host.quarantine(GROUP, "a row is not what was written")
-        seen[:] = finish(node.group_gauges(left.host, (), 0))
+        seen[:] = run_to_completion(node.group_gauges(left.host, (), 0))
         await alerts.fires("ReplicaBroken")
         for other in others:
             await other.restart()
         await until(lambda: left.host.serves(GROUP) and left.host.leader_node(GROUP))
-        seen[:] = finish(node.group_gauges(left.host, (), 0))
+        seen[:] = run_to_completion(node.group_gauges(left.host, (), 0))
         await alerts.resolves("ReplicaBroken")
         await alerts.resolves("GroupsWithoutLeader")
 

@@ -9,7 +9,7 @@ import pytest
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import GIB
-from dwd.features.alerting.core.conditions.anomaly import SAMPLES_MIN, score
+from dwd.features.alerting.core.conditions.anomaly import SAMPLES_MIN, compute_z_score
 from dwd.features.alerting.core.conditions.condition import ConditionState
 from dwd.features.alerting.core.conditions.limits import Threshold
 from dwd.features.alerting.core.rule import Rule
@@ -186,22 +186,22 @@ def days(count: int) -> list[float | None]:
 
 @pytest.mark.parametrize(("hour", "seen", "unusual"), [(12, 1_000, False), (3, 1_000, True), (12, 100, True)])
 def test_value_is_unusual_only_for_its_time_of_day(hour: int, seen: float, unusual: bool) -> None:
-    found = score([*days(8)[: 7 * 24 + hour], seen], 24, spread_min=1)
+    found = compute_z_score([*days(8)[: 7 * 24 + hour], seen], 24, spread_min=1)
     assert found is not None
     assert (abs(found.z) > 6) is unusual
 
 
 def test_score_stays_when_a_whole_earlier_day_was_an_incident() -> None:
     calm = days(7)
-    scores = [score([*past, 400], 24, spread_min=1) for past in (calm, [*calm[:48], *[9e6] * 24, *calm[72:]])]
+    scores = [compute_z_score([*past, 400], 24, spread_min=1) for past in (calm, [*calm[:48], *[9e6] * 24, *calm[72:]])]
     assert [found and round(found.z, -1) for found in scores] == [30, 30]
 
 
 def test_nothing_is_scored_when_samples_are_too_few_or_now_is_a_gap() -> None:
-    assert score([5.0] * SAMPLES_MIN, 10, spread_min=1) is None
-    assert score([5.0] * (SAMPLES_MIN + 1), 10, spread_min=1) is not None
-    assert score([*days(7), None], 24, spread_min=1) is None
-    assert score([5.0] * 500, 200, spread_min=1) is None, "there are only two earlier seasons"
+    assert compute_z_score([5.0] * SAMPLES_MIN, 10, spread_min=1) is None
+    assert compute_z_score([5.0] * (SAMPLES_MIN + 1), 10, spread_min=1) is not None
+    assert compute_z_score([*days(7), None], 24, spread_min=1) is None
+    assert compute_z_score([5.0] * 500, 200, spread_min=1) is None, "there are only two earlier seasons"
 
 
 async def test_anomaly_says_what_was_expected_what_was_seen_and_how_unusual_it_is(watched: Watched) -> None:

@@ -11,7 +11,7 @@ from unittest.mock import AsyncMock, MagicMock
 import pytest
 
 from dwd.api.admin.rpc import raft_status
-from dwd.base.ids import NodeId, stamp_of
+from dwd.base.ids import NodeId, stamp_from_unix_ms
 from dwd.features.alerting.signals import gauges, node
 from dwd.features.alerting.signals.watch import StateWatch
 from dwd.meta.core.control.commands import SetNodeLiveness
@@ -44,7 +44,7 @@ async def test_new_leader_knows_how_long_a_job_has_stood_still(context: Any) -> 
     job = SimpleNamespace(job=1, kind="k", state=JobState.RUNNING, step=0, done=0, cursor=b"c")
     context.jobs.live.return_value = [job]
     for renewed_hours_ago, job.done, stalled_hours in ((2, 0, 2), (0, 0, 2), (0, 1, 0)):
-        job.updated = stamp_of(CLOCK.unix_ms() - renewed_hours_ago * 3_600_000)
+        job.updated = stamp_from_unix_ms(CLOCK.unix_ms() - renewed_hours_ago * 3_600_000)
         assert await reported(StateWatch(context, waiting_jobs=()), gauges.JOB_STALLED) // 3_600 == stalled_hours
 
 

@@ -21,7 +21,7 @@ from dwd.base.formats.audit.events import (
     encode_event,
 )
 from dwd.base.formats.audit.merkle import Tree
-from dwd.base.formats.audit.records import GENESIS, record_hash
+from dwd.base.formats.audit.records import GENESIS, hash_record
 from dwd.base.formats.audit.roots import Root
 from dwd.base.ids import ClusterId, Stamp
 from tests.support.sampling import examples
@@ -43,7 +43,7 @@ ROOT = Root(
 def test_released_forms_stay_as_they_are() -> None:
     assert (encode_event(ACT), decode_event(GOLDEN)) == (GOLDEN, ACT)
     numbers = b"".join(number.to_bytes(8) for number in (1, 2, 3, 4))
-    assert record_hash(1, 2, 3, b"p" * 32, GOLDEN) == sha256(b"\0\1" + numbers[:24] + b"p" * 32 + GOLDEN).digest()
+    assert hash_record(1, 2, 3, b"p" * 32, GOLDEN) == sha256(b"\0\1" + numbers[:24] + b"p" * 32 + GOLDEN).digest()
     assert ROOT.message == b"dwd audit root 1\n" + b"c" * 32 + numbers + b"t" * 32 + b"h" * 32 + GENESIS
 
 

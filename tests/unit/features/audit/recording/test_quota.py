@@ -12,7 +12,7 @@ from dwd.api.s3 import telemetry
 from dwd.base.errors import Busy
 from dwd.base.units import GIB, MIB
 from dwd.features.audit.recording import metrics
-from dwd.features.audit.recording.core.space import Limit, Shortage, Usage, check_usage, limit_of
+from dwd.features.audit.recording.core.space import Limit, Shortage, Usage, check_usage, choose_cluster_limit
 from dwd.features.audit.recording.hook.request_auditor import WHILE_FULL_MAX, RequestAuditor
 from dwd.features.audit.recording.quota import Quota, read_space_shortages
 from dwd.features.audit.retention.settings import QUOTA
@@ -49,7 +49,7 @@ def test_limit_on_a_disk_of_100_gib(used: int, free: float, quota: int | None, l
 
 def test_known_callers_go_on_when_a_minority_of_voters_is_full() -> None:
     full = Shortage(limit=Limit.EVERYBODY, voters=3)
-    assert [limit_of([full] * count) for count in range(3)] == list(Limit)
+    assert [choose_cluster_limit([full] * count) for count in range(3)] == list(Limit)
 
 
 async def is_served(middleware: Middleware, effect: Effect, bucket: str, **fields: Any) -> bool:

@@ -217,7 +217,7 @@ async def test_segments_are_deleted_and_recorded_when_expired_and_not_held(tmp_p
         assert expiring in await entries(kept)
         await kept.archive.set_hold("case 7")
         kept.clock.set_unix_ms(now_ms + 2_200 * DAY_MS)
-        assert not await kept.retention.archiver._expiry.step(await kept.trail.head())
+        assert not await kept.retention.archiver._expiry.delete_next_expired(await kept.trail.head())
         await kept.archive.set_hold("")
         held = await kept.archive.open()
         await kept.archive._change(held, replace(held.value, relock_after=None))  # relocking goes by the shard's clock

@@ -109,11 +109,11 @@ def test_every_line_that_is_taken_out_repeated_or_swapped_is_found(sample: Sampl
 def test_forger_who_makes_the_hashes_anew_is_found_by_the_link_or_by_the_root(sample: Sample) -> None:
     first, second, third = sample.trail.records[:3]
     second = rehashed(second, first.hash, "mallory")
-    forged = [*sample.lines[:2], lines.record_line(second).encode()]
+    forged = [*sample.lines[:2], lines.format_record_line(second).encode()]
     assert sample.fault(*forged, *sample.lines[3:]) is Fault.CHAIN_LINK_BROKEN
-    forged.append(lines.record_line(rehashed(third, second.hash, ODD)).encode())
+    forged.append(lines.format_record_line(rehashed(third, second.hash, ODD)).encode())
     assert sample.fault(*forged, *sample.lines[4:]) is Fault.MERKLE_ROOT_MISMATCH
-    orphan = lines.record_line(rehashed(first, first.hash, "ann")).encode()
+    orphan = lines.format_record_line(rehashed(first, first.hash, "ann")).encode()
     assert sample.fault(sample.lines[0], orphan) is Fault.CHAIN_LINK_BROKEN
 
 

@@ -13,7 +13,7 @@ from unittest.mock import Mock
 import pytest
 
 from dwd.base.errors import DwError, NoSpace, NotFound, Unavailable
-from dwd.base.ids import GroupId, JobId, Stamp, stamp_of
+from dwd.base.ids import GroupId, JobId, Stamp, stamp_from_unix_ms
 from dwd.base.json_form import from_json
 from dwd.base.replication import Consistency, Replication
 from dwd.base.versions import Versioning
@@ -24,7 +24,15 @@ from dwd.features.backup.capture.policy_cursors import policy_cursors
 from dwd.features.backup.capture.run_job import RunKind
 from dwd.features.backup.capture.status import RPO, BackupWatch
 from dwd.features.backup.capture.sweeper import HoldSweeper
-from dwd.features.backup.catalogue.entries import Outcome, Repo, VerifyResult, gaps, policies, repos, verify_results
+from dwd.features.backup.catalogue.entries import (
+    Outcome,
+    Repo,
+    VerifyResult,
+    gaps,
+    policies,
+    repos,
+    verification_records,
+)
 from dwd.features.backup.context import dr_context
 from dwd.features.backup.core.saved_control import SavedControl
 from dwd.features.backup.repository.identities import new_identity
@@ -106,13 +114,13 @@ class Scene:
     async def moment(self) -> tuple[Stamp, Held]:
         """Returns a time between two writes, and what holds then."""
         await later()
-        stamp = stamp_of(CLOCK.unix_ms())
+        stamp = stamp_from_unix_ms(CLOCK.unix_ms())
         await later()
         return stamp, dict(self.held)
 
     async def saved(self, stamp: Stamp | None = None) -> Held:
         view = await self.reader.view_at(stamp)
-        controls = filter(None, (await view.control(), await view.next_control()))
+        controls = filter(None, (await view.control(), await view.read_next_control_state()))
         named = {bucket.name for one in controls for bucket in from_json(SavedControl, one).buckets}
         newest = {(one.name.bucket, one.name.key): one async for one in view.versions()}
         assert {bucket for bucket, _ in newest} <= named
@@ -181,7 +189,7 @@ async def test_later_runs_copy_only_what_is_new_and_holds_go_with_their_policy(s
     failed = VerifyResult(
         outcome=Outcome.FAILED, job=JobId(1), started_unix_ms=1, ended_unix_ms=2, summary="a pack rotted"
     )
-    await verify_results(scene.parts, "r").put("content", failed)
+    await verification_records(scene.parts, "r").put("content", failed)
     assert "a pack rotted" in (await scene.status()).alarms[0]
 
     packs = scene.files("packs")
@@ -228,7 +236,7 @@ async def test_every_moment_comes_back_when_clients_write_through_backups(scene:
     await scene.objects.create_bucket(USER, "late", deadline=soon())
     await scene.put("late", "k", LARGE)
     await scene.archived()
-    (window,) = await scene.reader.windows()
+    (window,) = await scene.reader.list_restore_windows()
     for stamp, held in moments:
         assert stamp < window.first or await scene.saved(stamp) == held
     assert (await scene.saved(), len(await scene.holds())) == (scene.held, 1)
@@ -330,9 +338,9 @@ async def test_idle_archiver_writes_nothing(scene: Scene) -> None:
     await scene.run()
     policy, track = (await Archiver(scene.parts)._wanted())["p"]
     one, meta = archiver.Shipper(scene.parts, "p", policy, track), scene.parts.meta
-    await one.ship(Stamp(0))
+    await one.archive_changes(Stamp(0))
     before = (scene.files(""), [meta.position(shard) for shard in meta.shards()])
-    await one.ship(Stamp(0))
+    await one.archive_changes(Stamp(0))
     assert (scene.files(""), [meta.position(shard) for shard in meta.shards()]) == before
 
 
@@ -375,7 +383,7 @@ async def test_cut_waits_for_a_shard_whose_clock_is_behind() -> None:
     last: dict[int, Stamp] = {}
 
     async def shard(group: int, *_: object, **__: object) -> Any:
-        last[group] = stamp_of(CLOCK.unix_ms() - 50 * group)
+        last[group] = stamp_from_unix_ms(CLOCK.unix_ms() - 50 * group)
         return SimpleNamespace(stamp=last[group], more=False)
 
     parts: Any = SimpleNamespace(meta=SimpleNamespace(shard=shard), clock=CLOCK, deadline=soon)
@@ -402,7 +410,7 @@ async def test_rpo_counts_a_change_of_control(scene: Scene, *, continuous: bool)
         policy, track = await policies(scene.parts).find("p"), await policy_cursors(scene.parts).find("p")
         assert policy is not None
         assert track is not None
-        await archiver.Shipper(scene.parts, "p", policy.value, track.value).ship(Stamp(0))
+        await archiver.Shipper(scene.parts, "p", policy.value, track.value).archive_changes(Stamp(0))
     else:
         await scene.run()
     assert await rpo() == 0

@@ -14,7 +14,7 @@ from dwd.features.backup.api import repositories
 from dwd.features.backup.capture.archiver import Shipper
 from dwd.features.backup.capture.policy_cursors import policy_cursors
 from dwd.features.backup.catalogue.entries import Policy, policies
-from dwd.features.backup.catalogue.lookup import open_named
+from dwd.features.backup.catalogue.lookup import open_named_repo
 from dwd.features.backup.context import dr_context
 from dwd.features.backup.core.retention import Retention
 from dwd.features.backup.core.saved import Scope
@@ -81,16 +81,16 @@ class Keep:
         track = await policy_cursors(self.parts).find("p")
         assert track is not None
         assert track.value.last is not None
-        await Shipper(self.parts, "p", self.policy, track.value).ship(track.value.last.cut)
+        await Shipper(self.parts, "p", self.policy, track.value).archive_changes(track.value.last.cut)
         return await self._noted()
 
     async def reader(self) -> Reader:
-        return Reader(await open_named(self.parts, "r"))
+        return Reader(await open_named_repo(self.parts, "r"))
 
     async def restorable(self) -> list[Stamp]:
         """Returns the known stamps that the repository promises, after reading every byte of each."""
         reader = await self.reader()
-        windows = await reader.windows()
+        windows = await reader.list_restore_windows()
         promised = [stamp for stamp in self.states if any(one.first <= stamp <= one.last for one in windows)]
         for stamp in promised:
             view, found = await reader.view_at(stamp), {}

@@ -22,7 +22,7 @@ from dwd.features.backup.maintenance.prune_plan import plan_prune
 from dwd.features.backup.maintenance.repo_scan import RepoScan
 from dwd.features.backup.repository.blobs import BlobWriter
 from dwd.features.backup.repository.chain import read_chain
-from dwd.features.backup.repository.core.segments import Segment, hold_folder, parse_archive_path
+from dwd.features.backup.repository.core.segments import Segment, archive_folder_path, parse_archive_path
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from dwd.features.backup.schedules import Schedule, Scheduler, schedules
 from dwd.features.backup.startup import lacks_directory
@@ -240,7 +240,9 @@ async def test_lost_end_of_an_archive_is_noticed_when_other_policies_fill_the_ga
     await keep.back_up("a")
     stamp = await keep.ship("a")
     async with repo_lock.repo_lease(keep.parts, "r", "others") as visit:
-        visit.shipped.update({hold_folder(f"other{number}", 1): stamp + 1 for number in range(repo_lock.ARCHIVES_MAX)})
+        visit.shipped.update(
+            {archive_folder_path(f"other{number}", 1): stamp + 1 for number in range(repo_lock.ARCHIVES_MAX)}
+        )
     assert len((await repo_lock.read_claims(keep.parts, "r")).shipped) == repo_lock.ARCHIVES_MAX
     keep.files("archive")[0].unlink()
     assert "the archive after b1" in await keep.failed("backup.verify")

@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from dwd.base.errors import Unavailable
-from dwd.base.ids import Stamp, stamp_of
+from dwd.base.ids import Stamp, stamp_from_unix_ms
 from dwd.features.backup.capture.copier import Copier
 from dwd.features.backup.capture.policy_cursors import policy_cursors
 from dwd.features.backup.capture.sweeper import HoldSweeper
@@ -34,7 +34,7 @@ async def come_and_go(keep: Keep, data: bytes = b"bytes") -> Stamp:
     await objects.create_bucket(USER, "brief", encryption=Encryption(mode=EncryptionMode.CLUSTER), deadline=soon())
     await objects.put(USER, "brief", "k", GivenBody(data), headers=ObjectHeaders(), deadline=soon())
     await later()
-    keep.states[stamp := stamp_of(CLOCK.unix_ms())] = {**keep.held, "k": data}
+    keep.states[stamp := stamp_from_unix_ms(CLOCK.unix_ms())] = {**keep.held, "k": data}
     await later()
     await objects.delete(USER, "brief", "k", deadline=soon())
     await objects.delete_bucket(USER, "brief", deadline=soon())

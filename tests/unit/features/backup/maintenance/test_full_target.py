@@ -18,7 +18,7 @@ from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import read_manifest_digests
 from dwd.features.backup.repository.targets import directory
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
-from dwd.features.backup.repository.targets.port import is_full
+from dwd.features.backup.repository.targets.port import is_target_full
 from dwd.features.backup.repository.targets.s3 import S3Target
 from dwd.meta.core.control.job_rows import JobState
 from dwd.objects.s3client.core.refusals import parse_error_response
@@ -224,7 +224,7 @@ async def test_server_without_room_counts_as_full(status: int, code: str, *, ful
     bucket: Any = SimpleNamespace(insist=insist)
     with pytest.raises(DwError) as raised:
         await S3Target(bucket, "").put("packs/a", [b"a"])
-    assert is_full(raised.value) is full
+    assert is_target_full(raised.value) is full
 
 
 @pytest.mark.parametrize("kept", [("",), ("manifests/", "reserve")])

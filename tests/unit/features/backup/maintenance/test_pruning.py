@@ -189,7 +189,7 @@ async def test_archive_goes_on_when_a_directory_keeps_end_markers(keep: Keep, mo
     monkeypatch.setattr(DirectoryTarget, "delete", AsyncMock(side_effect=StorageFailed("storage.failed", "EPERM")))
     for key in "ab":
         await keep.put(key)
-        await shipper.ship(Stamp(0))
+        await shipper.archive_changes(Stamp(0))
     assert len(keep.files("reached")) == 2
 
 

@@ -12,7 +12,7 @@ import pytest
 
 from dwd.api.admin.keys import create_named_key
 from dwd.api.admin.rpc.keys import KeysServicer
-from dwd.base.ids import stamp_of
+from dwd.base.ids import stamp_from_unix_ms
 from dwd.base.json_form import to_json
 from dwd.base.versions import Versioning
 from dwd.features.backup.catalogue.entries import policies
@@ -108,7 +108,7 @@ async def test_objects_under_a_key_that_was_disabled_since_are_extracted_with_a_
     await keep.done("backup.run", policy="other")
     repository = (await keep.reader()).repository
     await repository.take_over("heir")  # it has never had that key
-    cut = stamp_of(parts.clock.unix_ms() + 1_000)
+    cut = stamp_from_unix_ms(parts.clock.unix_ms() + 1_000)
     await (await open_writer(repository, "heir")).commit(
         "", policy="other", scope=Scope(), hold=cut, cut=cut, positions={}, control=to_json(SavedControl())
     )

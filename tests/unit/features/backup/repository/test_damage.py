@@ -58,7 +58,7 @@ async def write_sample(target, scratch):
         await back_up(writer, BASE, cut)
     await replace_with_stub(writer.repository, 2)
     await ship(writer, 0, 20, [change(15, LATE)])
-    await writer.ship_control("all", 1, 30, b"later control")
+    await writer.archive_control_state("all", 1, 30, b"later control")
     await ship(writer, 1, 30, [change(25, BASE[0], removed=True)])
     await ship(writer, 2, 40)
 

@@ -10,7 +10,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from dwd.base.errors import Conflict, Corrupt, DwError, NotFound
-from dwd.base.ids import stamp_of
+from dwd.base.ids import stamp_from_unix_ms
 from dwd.features.backup.core.saved import SavedBlock, SavedVersion, Scope
 from dwd.features.backup.repository import blobs, spool
 from dwd.features.backup.repository.chain import read_chain
@@ -148,7 +148,7 @@ async def test_a_stamp_is_refused_when_one_shard_does_not_cover_it(writer):
     reader = Reader(writer.repository)
     assert (await reader.view_at()).stamp == 20
     await back_up(writer, [], 50, hold=2)
-    assert [(one.first, one.last) for one in await reader.windows()] == [(10, 20), (50, 50)]
+    assert [(one.first, one.last) for one in await reader.list_restore_windows()] == [(10, 20), (50, 50)]
     assert [(one.after, one.before) for one in await reader.gaps()] == [(20, 50)]
     for stamp in (9, 21, 49, 51):
         with pytest.raises(NotFound, match="not_covered"):
@@ -156,14 +156,16 @@ async def test_a_stamp_is_refused_when_one_shard_does_not_cover_it(writer):
 
 
 async def test_the_printed_end_of_a_window_can_be_restored(writer):
-    await back_up(writer, [], stamp_of(10))
-    await ship(writer, 0, stamp_of(20))
-    await back_up(writer, [], stamp_of(50), hold=2)
+    await back_up(writer, [], stamp_from_unix_ms(10))
+    await ship(writer, 0, stamp_from_unix_ms(20))
+    await back_up(writer, [], stamp_from_unix_ms(50), hold=2)
     reader = Reader(writer.repository)
     for end in (20, 50):
-        assert (await reader.view_at(parse_at(format_stamp_time(stamp_of(end))))).stamp == stamp_of(end)
+        assert (await reader.view_at(parse_at(format_stamp_time(stamp_from_unix_ms(end))))).stamp == stamp_from_unix_ms(
+            end
+        )
         with pytest.raises(NotFound, match="not_covered") as refusal:
-            await reader.view_at(parse_at(format_stamp_time(stamp_of(end + 1))))
+            await reader.view_at(parse_at(format_stamp_time(stamp_from_unix_ms(end + 1))))
         assert "--at latest" in refusal.value.hint
 
 

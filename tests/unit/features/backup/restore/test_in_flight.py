@@ -20,8 +20,8 @@ async def test_blocks_are_read_ahead_for_a_restore_and_for_its_clients(
     await site.put("k", DATA)
     await site.back_up()
     await site.delete("k")
-    restore = InFlight(monkeypatch, version_writer, "fetch", after=20, expected=12)
-    download = InFlight(monkeypatch, instant, "fetch", after=20, expected=8)
+    restore = InFlight(monkeypatch, version_writer, "fetch_saved_block", after=20, expected=12)
+    download = InFlight(monkeypatch, instant, "fetch_saved_block", after=20, expected=8)
     async with site.halted_restore(instant="true") as job:
         assert await site.get("k") == DATA
     await site.proof(job)
@@ -36,5 +36,5 @@ async def test_small_objects_are_restored_side_by_side(site: Site, monkeypatch: 
     await site.back_up()
     for number in range(90):
         await site.delete(f"k{number}")
-    reads = InFlight(monkeypatch, version_writer, "fetch", after=40, expected=48)
+    reads = InFlight(monkeypatch, version_writer, "fetch_saved_block", after=40, expected=48)
     assert ((await site.restore()).proven, reads.peak) == (90, 48)

@@ -20,7 +20,7 @@ from dwd.base.formats.classification import (
 from dwd.base.formats.compliance import Framework
 from dwd.base.ids import ClusterId, JobId, Stamp
 from dwd.base.json_form import to_json
-from dwd.base.settings.frameworks import frameworks_of
+from dwd.base.settings.frameworks import enabled_frameworks
 from dwd.features.alerting.channels.core.channel import Channel, Kind, Secrets
 from dwd.features.alerting.channels.store import ChannelStore
 from dwd.features.alerting.engine.core.values import RuleOverride
@@ -34,8 +34,8 @@ from dwd.features.backup.capture.policy_cursors import policy_cursors
 from dwd.features.backup.capture.scope_watcher import ScopeWatcher
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import Policy, Repo, policies, repos
-from dwd.features.backup.catalogue.lookup import open_named
-from dwd.features.backup.control import save_control
+from dwd.features.backup.catalogue.lookup import open_named_repo
+from dwd.features.backup.control import snapshot_control
 from dwd.features.backup.core.saved import Scope
 from dwd.features.backup.core.timetable import Timetable
 from dwd.features.backup.maintenance.repo_scan import RepoScan
@@ -43,7 +43,7 @@ from dwd.features.backup.maintenance.status import schedule_maintenance
 from dwd.features.backup.restore import progress
 from dwd.features.backup.restore.bootstrap import ORIGIN, BootstrapSpec, BootstrapWorker
 from dwd.features.backup.restore.core.spec import format_stamp_time
-from dwd.features.backup.restore.history import record_of
+from dwd.features.backup.restore.history import read_restore_record
 from dwd.features.backup.schedules import schedules
 from dwd.features.compliance.enforcement.core.grants import Grant, GrantRole, Purpose
 from dwd.features.compliance.enforcement.grant_store import GrantStore
@@ -127,11 +127,11 @@ async def test_everything_comes_back_and_what_reaches_out_waits_for_the_take_ove
     ledger = EngineStore(new.meta, CLOCK, CLOCK.unix_ms)
     await ledger.change(lambda draft: draft.next_number("alert"))
 
-    tasks = "\n".join((await record_of(new.parts, await restored(new))).remaining)
+    tasks = "\n".join((await read_restore_record(new.parts, await restored(new))).remaining)
 
     topology, row = new.meta.view.topology(), new.meta.view.bucket("photos")
     assert row
-    assert frameworks_of(topology, "photos") == {Framework.HIPAA}
+    assert enabled_frameworks(topology, "photos") == {Framework.HIPAA}
     assert (topology.setting("audit.objects@bucket/photos"), topology.setting("survival.goal")) == ("writes", "")
     assert new.meta.view.documents("photos")["new-kind"] == b"x"
     assert (await ledger.read()).tunings == {TUNING.rule: TUNING}
@@ -183,7 +183,7 @@ async def test_holds_and_frameworks_come_back_without_a_bucket_and_add_to_those_
     await restored(new)
     (row,) = new.meta.view.records("classes/*")
     assert {hold.name for hold in decode_classification(row.body).holds} == {"old case", "new case"}
-    assert frameworks_of(new.meta.view.topology(), "photos") == {Framework.HIPAA}
+    assert enabled_frameworks(new.meta.view.topology(), "photos") == {Framework.HIPAA}
 
 
 @pytest.mark.slow
@@ -206,7 +206,7 @@ async def test_take_over_says_and_records_where_the_old_archive_ends(site: Site,
     await site.put("k", b"1")
     track = await policy_cursors(site.parts).find("all")
     assert track
-    await Shipper(site.parts, "all", policy, track.value).ship(Stamp(0))
+    await Shipper(site.parts, "all", policy, track.value).archive_changes(Stamp(0))
     ((folder, end),) = (await repo_lock.read_claims(site.parts, "vault")).shipped.items()
     await restored(new, backup="b1")
 
@@ -214,7 +214,7 @@ async def test_take_over_says_and_records_where_the_old_archive_ends(site: Site,
 
     assert f"policy all in vault ends at {format_stamp_time(Stamp(end))}" in ended.result, ended.error
     next((tmp_path / "vault" / folder).glob("0*/*")).unlink()
-    scan = RepoScan(await open_named(new.parts, "vault"))
+    scan = RepoScan(await open_named_repo(new.parts, "vault"))
     await scan.scan_all({}, await repo_lock.read_archive_stamps(new.parts, "vault"))
     assert "the archive after b1" in "".join(scan.findings.values())
 
@@ -230,7 +230,7 @@ async def test_last_segment_is_missed_when_it_was_lost_with_the_cluster(
     shipper = Shipper(site.parts, "all", policy, track.value)
     for key in "ab":
         await site.put(key, b"1")
-        await shipper.ship(Stamp(0))
+        await shipper.archive_changes(Stamp(0))
     if is_lost:
         max((tmp_path / "vault").glob("archive/all/*/0*/*")).unlink()
 
@@ -239,7 +239,7 @@ async def test_last_segment_is_missed_when_it_was_lost_with_the_cluster(
 
     assert ["HAS LOST" in one.result for one in (restore, take_over)] == [is_lost] * 2
     assert "outdated copy" in restore.result
-    scan = RepoScan(await open_named(new.parts, "vault"))
+    scan = RepoScan(await open_named_repo(new.parts, "vault"))
     await scan.scan_all({})
     assert (bool(scan.findings), len(list((tmp_path / "vault").glob("reached/*/*")))) == (is_lost, 1)
 
@@ -268,7 +268,7 @@ async def test_bucket_is_guarded_when_it_is_restored_under_another_name(lost: Si
     await policies(lost.parts).put("all", Policy(repo="vault", scope=Scope(bucket="photos")))
     await lost.back_up()
     await lost.restore(bucket="photos", to_bucket="copy")
-    assert frameworks_of(lost.meta.view.topology(), "copy") == {Framework.HIPAA}
+    assert enabled_frameworks(lost.meta.view.topology(), "copy") == {Framework.HIPAA}
 
 
 async def test_backup_of_an_earlier_release_is_restored_and_says_what_it_lacks(
@@ -296,7 +296,7 @@ async def test_archive_follows_records_but_not_their_progress_or_damage(lost: Si
     await channels(lost).remove("hook")
     await lost.meta.control(SetRecord(path="schedule/bad", body=b"\xff"), deadline=soon())
     await watcher.look()
-    assert before != watcher.control == await save_control(lost.parts, Scope())
+    assert before != watcher.control == await snapshot_control(lost.parts, Scope())
     assert watcher.control.records
     assert "the damaged record schedule/bad" in watcher.control.records.left_out
 
@@ -387,5 +387,5 @@ async def test_keys_come_back_only_with_the_rights_that_they_had(site: Site, new
 
     assert (new.meta.view.access_key(key.id).key is None) == is_taken
     assert (new.meta.view.user("ann").standing is Standing.DISABLED) == is_taken
-    wanted = [{} if is_taken else site.meta.view.iam(one.kind, one.name) for one in edits[1:]]
-    assert [new.meta.view.iam(one.kind, one.name) for one in edits[1:]] == wanted
+    wanted = [{} if is_taken else site.meta.view.iam_attributes(one.kind, one.name) for one in edits[1:]]
+    assert [new.meta.view.iam_attributes(one.kind, one.name) for one in edits[1:]] == wanted

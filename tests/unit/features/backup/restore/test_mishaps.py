@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from dwd.base.errors import Conflict, NotFound, Unavailable
-from dwd.base.ids import BlockId, Stamp, stamp_of
+from dwd.base.ids import BlockId, Stamp, stamp_from_unix_ms
 from dwd.features.backup.capture import copier, flush
 from dwd.features.backup.capture.archiver import Archiver, Shipper
 from dwd.features.backup.capture.policy_cursors import end_archive
@@ -102,7 +102,7 @@ async def test_idle_time_is_restored_and_a_full_backup_leaves_no_gap(site: Site)
     await site.put("k", b"kept")
     await archiving(site)
     await later()
-    assert (await site.restore(at=format_stamp_time(stamp_of(CLOCK.unix_ms())))).proven == 1
+    assert (await site.restore(at=format_stamp_time(stamp_from_unix_ms(CLOCK.unix_ms())))).proven == 1
     with pytest.raises(NotFound, match="cannot restore to that time"):
         await site.plan(at="2099-01-01T00:00:00Z")
     assert not (await site.node.run("backup.run", policy="all", full="true")).error
@@ -134,6 +134,6 @@ async def test_archiver_that_wakes_takes_nothing_from_a_newer_archive(site: Site
     await end_archive(site.parts, "all", track.archive, Stamp(track.archive), "a bucket has lost its key")
     await site.back_up()
     await site.put("k", b"later")
-    await sleeper.ship(Stamp(0))
+    await sleeper.archive_changes(Stamp(0))
     await archiving(site)
     assert (await site.restore()).proven == 1

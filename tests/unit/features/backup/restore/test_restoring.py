@@ -15,11 +15,11 @@ from dwd.base.ids import Stamp
 from dwd.base.policy import Policy
 from dwd.base.units import MIB, format_bytes
 from dwd.base.versions import NULL_VERSION, conflict_version_id
-from dwd.features.backup.control import save_control
+from dwd.features.backup.control import snapshot_control
 from dwd.features.backup.core.saved import SavedVersion, Scope, VersionName
 from dwd.features.backup.restore.core.items import Chooser
 from dwd.features.backup.restore.core.spec import parse_spec
-from dwd.features.backup.restore.history import record_of
+from dwd.features.backup.restore.history import read_restore_record
 from dwd.features.backup.restore.job import RestoreKind
 from dwd.features.backup.restore.sources import Sources
 from dwd.meta.core.control.commands import CreateAccessKey, CreateNamedKey, CreateUser, SetBucketPolicy
@@ -65,7 +65,7 @@ async def test_every_kind_of_version_comes_back_exactly_in_another_cluster(
     job = await fresh.start()
     proof = await fresh.proof(job)
 
-    assert (proof.proven, proof.restored_root) == (8, (await record_of(fresh.parts, job)).manifest_root)
+    assert (proof.proven, proof.restored_root) == (8, (await read_restore_record(fresh.parts, job)).manifest_root)
     assert await fresh.rows() == await site.rows()
     assert [await fresh.get(key) for key in ("history", "empty", "named")] == [None, b"", b"n"]
     assert await fresh.get("theirs", customer_key=CUSTOMERS.customer_key) == BLOCK
@@ -101,10 +101,10 @@ async def test_accounts_come_back_and_what_acts_by_itself_waits(
     assert (fresh.meta.view.user("ann"), dict(fresh.meta.view.documents("photos"))) == (None, {})
     await fresh.restore(accounts="true", connect="true", versions="none")
 
-    old, new = await save_control(site.parts, Scope()), await save_control(fresh.parts, Scope())
+    old, new = await snapshot_control(site.parts, Scope()), await snapshot_control(fresh.parts, Scope())
     assert (new.users, new.buckets[0].documents) == (old.users, old.buckets[0].documents)
     assert new.buckets[0].policy.profile == "auto"
-    assert [user.keys for user in (await save_control(site.parts, Scope(bucket="photos"))).users] == [()]
+    assert [user.keys for user in (await snapshot_control(site.parts, Scope(bucket="photos"))).users] == [()]
 
 
 async def test_restored_objects_lie_beside_the_originals_and_reach_the_next_backup(site: Site, fresh: Site) -> None:
@@ -283,7 +283,7 @@ def test_latest_version_goes_by_time_and_is_never_a_conflict_record(versions: st
         )
         for name, at in ((NULL_VERSION, 20), (10, 10), (conflict_version_id(30), 30))
     )
-    items = [*(item for one in saved for item in chooser.take(one)), *chooser.finish()]
+    items = [*(item for one in saved for item in chooser.feed_version(one)), *chooser.finish()]
     assert [(item.slot.key, item.content.modified, item.is_conflict_record) for item in items] == wanted
 
 

@@ -64,7 +64,7 @@ async def setting(node: ObjectNode, name: str, value: str = "on") -> None:
 async def label(
     node: ObjectNode, name: str, prefix: str = "", tag: tuple[str, str] | None = None, *, lower: bool = False
 ) -> None:
-    await Classifier(node.context).label("bkt", Selector(prefix=prefix, tag=tag), DataClass(name), lower=lower)
+    await Classifier(node.context).set_label("bkt", Selector(prefix=prefix, tag=tag), DataClass(name), lower=lower)
 
 
 async def hold(node: ObjectNode, name: str) -> None:
@@ -73,7 +73,7 @@ async def hold(node: ObjectNode, name: str) -> None:
 
 async def retain(node: ObjectNode, name: str, seconds: int = 86_400, *, shorten: bool = False) -> None:
     retention = Retention(data_class=DataClass(name), seconds=seconds, everywhere=True)
-    await Classifier(node.context).retain("", retention, shorten=shorten)
+    await Classifier(node.context).set_retention("", retention, shorten=shorten)
 
 
 async def start_restore(node: ObjectNode, **arguments: str) -> JobId:

@@ -14,7 +14,7 @@ from dwd.base.crypto_policy import ALGORITHMS
 from dwd.net.http.tls import client_context, new_server_context
 from dwd.net.keys import fips
 from dwd.node.config.settings import Settings
-from dwd.node.interpreter import options_of, prepare_process
+from dwd.node.interpreter import build_process_options, prepare_process
 from tests.unit.features.compliance.classification.acting import refused
 
 ROOT = Path(__file__).parents[5]
@@ -102,4 +102,4 @@ def test_fips_mode_is_refused_unless_every_test_passes(monkeypatch: pytest.Monke
 @pytest.mark.skipif(fips.OpenSsl().provider() is not None, reason="this machine has the provider")
 def test_node_refuses_to_start_in_fips_mode_when_there_is_no_provider() -> None:
     with refused("fips.no_provider"):
-        prepare_process(options_of(Settings.model_validate({"crypto": {"fips": True}})))
+        prepare_process(build_process_options(Settings.model_validate({"crypto": {"fips": True}})))

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
 from dwd.base.blocks import Owner
 from dwd.base.errors import Conflict, DeadlineExceeded, StorageFailed
-from dwd.base.formats.signed_reports import signature_of
+from dwd.base.formats.signed_reports import extract_signature
 from dwd.base.ids import BlockId, DeviceId, JobId, Stamp, job_name
 from dwd.base.json_form import from_json
 from dwd.base.versions import Versioning
@@ -149,9 +149,9 @@ async def test_certificate_is_signed_when_all_of_the_class_is_gone(node: ObjectN
     assert disposing.trail.acts[0].action == "compliance:DataDisposed"
 
     key, file = Ed25519PublicKey.from_public_bytes(await disposing.trail.public_key()), disposing.certificate.file
-    key.verify(*signature_of(file))
+    key.verify(*extract_signature(file))
     with pytest.raises(InvalidSignature):
-        key.verify(*signature_of(file.replace(b'"versions": 2', b'"versions": 4')))
+        key.verify(*extract_signature(file.replace(b'"versions": 2', b'"versions": 4')))
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ import pytest
 from dwd.base.blocks import BundleMember, StoredBlock
 from dwd.base.checksum import crc32c
 from dwd.base.formats.classification import UNCLASSIFIED
-from dwd.base.ids import CONTROL_GROUP, BlockId, GroupId, LayoutEpoch, stamp_of
+from dwd.base.ids import CONTROL_GROUP, BlockId, GroupId, LayoutEpoch, stamp_from_unix_ms
 from dwd.base.json_form import from_json
 from dwd.blocks.healing.bundle_worker import BundleRewriter
 from dwd.blocks.pins.registry import PinRegistry
@@ -62,7 +62,7 @@ class Blocks:
             cluster.apply(NOBODY, owner(key), put(key=key, blocks=(self.add(SECRET),)), None)
 
     def add(self, data: bytes) -> StoredBlock:
-        block = BlockId(stamp_of(self.cluster.clock.unix_ms()).to_bytes(8) + self.cluster.rng.token_bytes(8))
+        block = BlockId(stamp_from_unix_ms(self.cluster.clock.unix_ms()).to_bytes(8) + self.cluster.rng.token_bytes(8))
         self.live[block] = data
         return StoredBlock(
             block=block, profile="replica-2", length=len(data), crc32c=crc32c(data), layout_epoch=LayoutEpoch(1)

@@ -50,7 +50,7 @@ async def test_hold_keeps_what_was_there_before_until_it_is_released(node: Objec
         await node.service.set_versioning(OWNER, "bkt", Versioning.SUSPENDED, deadline=soon())
     await destroy(node, "other")
     assert await keys(node) == ["phi/a!", "phi/a", "phi/a"]
-    await Classifier(node.context).release("case")
+    await Classifier(node.context).release_hold("case")
     await destroy(node, "phi/a")
 
 
@@ -93,7 +93,7 @@ async def test_tags_lower_a_class_only_for_an_admin_and_never_under_a_hold(node:
     await hold(node, "phi")
     with refused("classification.held"):
         await untag(node, ADMIN)
-    await Classifier(node.context).release("case")
+    await Classifier(node.context).release_hold("case")
     await untag(node, ADMIN)
 
 
@@ -118,9 +118,9 @@ async def test_bucket_takes_over_holds_and_retentions_when_it_gains_their_class(
     await hold(node, "phi")
     await retain(node, "phi")
     await node.service.create_bucket(OWNER, "later", deadline=soon())
-    await Classifier(node.context, preview=True).label("later", Selector(), DataClass.PHI, lower=False)
+    await Classifier(node.context, preview=True).set_label("later", Selector(), DataClass.PHI, lower=False)
     assert not node.meta.view.documents("later")
-    (change,) = await Classifier(node.context).label("later", Selector(), DataClass.PHI, lower=False)
+    (change,) = await Classifier(node.context).set_label("later", Selector(), DataClass.PHI, lower=False)
     assert change.gains_lock
     assert node.meta.view.classification("later") == node.meta.view.classification("bkt")
 

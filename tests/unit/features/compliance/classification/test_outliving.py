@@ -31,7 +31,7 @@ PHI, DAY = DataClass.PHI, 86_400
 
 async def classified(node: ObjectNode, bucket: str) -> Classification:
     await node.service.create_bucket(OWNER, bucket, deadline=soon())
-    await Classifier(node.context).label(bucket, Selector(), PHI, lower=False)
+    await Classifier(node.context).set_label(bucket, Selector(), PHI, lower=False)
     return node.meta.view.classification(bucket)
 
 
@@ -58,13 +58,13 @@ async def test_hold_and_retention_for_all_buckets_outlive_the_last_of_their_clas
     await node.service.delete_bucket(OWNER, "bkt", deadline=soon())
     later = await classified(node, "later")
     assert (later.find_hold(frozenset({PHI})).name, later.retention_seconds(PHI)) == ("case", DAY)
-    await Classifier(node.context).release("case")
+    await Classifier(node.context).release_hold("case")
     for bucket in ("bkt", "later"):
-        await Classifier(node.context).label(bucket, Selector(), None, lower=True)
+        await Classifier(node.context).set_label(bucket, Selector(), None, lower=True)
     assert await Classifier(node.context).read_classifications() == {}
     last = await classified(node, "last")
     assert (last.holds, last.retention_seconds(PHI)) == ((), DAY)
-    await Classifier(node.context).label("last", Selector(), None, lower=True)
+    await Classifier(node.context).set_label("last", Selector(), None, lower=True)
     await retain(node, "phi", 0, shorten=True)
     assert await Classifier(node.context).read_cluster_rules() == UNCLASSIFIED
 
@@ -86,7 +86,7 @@ async def test_restored_document_ends_nothing_and_gains_what_came_since(node: Ob
 
 async def test_the_name_of_the_record_for_all_buckets_is_no_bucket(node: ObjectNode) -> None:
     with refused("objects.no_such_bucket"):
-        await Classifier(node.context).label("*", Selector(), PHI, lower=False)
+        await Classifier(node.context).set_label("*", Selector(), PHI, lower=False)
 
 
 async def test_each_end_is_in_the_audit_trail_once(node: ObjectNode) -> None:
@@ -96,8 +96,8 @@ async def test_each_end_is_in_the_audit_trail_once(node: ObjectNode) -> None:
     await hold(node, "phi")
     await retain(node, "phi")
     await make_again(node)
-    await Classifier(node.context).release("case")
-    await Classifier(node.context).label("bkt", Selector(), None, lower=True)
+    await Classifier(node.context).release_hold("case")
+    await Classifier(node.context).set_label("bkt", Selector(), None, lower=True)
     for _ in ("this leader", "the next"):
         await EndedProtections(meta=node.meta, clock=CLOCK, audit=trail).work()
     assert [(one.action, one.bucket, one.detail) for one in trail.acts] == [
@@ -113,7 +113,7 @@ async def test_what_version_18_kept_comes_over_whole(tmp_path: Path) -> None:
             await classified(node, bucket)
         await hold(node, "phi")
         await retain(node, "phi")
-        await Classifier(node.context).retain("brief", Retention(data_class=PHI, seconds=60), shorten=True)
+        await Classifier(node.context).set_retention("brief", Retention(data_class=PHI, seconds=60), shorten=True)
         await setting(node, "compliance.soc2@bucket/bkt")
         before = await Classifier(node.context).read_classifications()
         assert not node.meta.view.has_records("classes")
@@ -121,8 +121,8 @@ async def test_what_version_18_kept_comes_over_whole(tmp_path: Path) -> None:
         await make_again(node)
         assert await Classifier(node.context).read_classifications() == before
         assert node.meta.view.topology().setting("compliance.soc2@bucket/bkt") == "on"
-        await Classifier(node.context).retain("bkt", Retention(data_class=PHI, seconds=1), shorten=True)
+        await Classifier(node.context).set_retention("bkt", Retention(data_class=PHI, seconds=1), shorten=True)
         assert await classified(node, "later") == before["bkt"]
         assert node.meta.view.classification("brief") == before["brief"]
-        await Classifier(node.context).release("case")
+        await Classifier(node.context).release_hold("case")
         assert not any(one.holds for one in (await Classifier(node.context).read_classifications()).values())

@@ -15,7 +15,7 @@ from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
 from dwd.base.formats.compliance import CheckFinding, CheckId, Scope, State
 from dwd.features.audit.retention.wiring import retention_context
 from dwd.features.compliance.enforcement.assessor import RETEST_MS, STATE_CHANGED, STATE_CONFIRMED
-from dwd.features.compliance.enforcement.check_store import HISTORY, folder_of
+from dwd.features.compliance.enforcement.check_store import HISTORY, scope_record_prefix
 from dwd.features.compliance.enforcement.core.history import NOBODY_LOOKED, NOT_ENABLED, Entry, Mark
 from dwd.features.compliance.reports.builder import reports
 from dwd.features.compliance.reports.builder.sources import SOURCES
@@ -53,7 +53,7 @@ class Past:
     async def edit(self, second: float, state: State | None) -> None:
         """Replaces or removes an entry, as an edit of the database does."""
         at_ms = self.began + round(second * 1000)
-        name = folder_of(PHI) + zero_padded_name(at_ms)
+        name = scope_record_prefix(PHI) + zero_padded_name(at_ms)
         if state is None:
             assert await self.entries.remove(name)
         else:

@@ -38,7 +38,7 @@ async def test_disabling_the_key_of_held_data_is_told_and_can_be_undone(clinic: 
     await clinic.objects.put(OWNER, "phi", "a", GivenBody(b"chart"), headers=ObjectHeaders(), deadline=soon())
     assert "hold" not in await switch(enabled=False)
     await switch(enabled=True)
-    await classifier.label("phi", Selector(prefix="", tag=None), DataClass.PHI, lower=False)
+    await classifier.set_label("phi", Selector(prefix="", tag=None), DataClass.PHI, lower=False)
     await classifier.place_hold("phi", Hold(name="case", data_class=DataClass.PHI))
 
     assert "hold or retention in phi" in await switch(enabled=False)

@@ -11,7 +11,7 @@ import pytest
 from dwd.base.errors import Unavailable
 from dwd.base.formats.audit.events import Outcome
 from dwd.base.formats.compliance import CheckId, Framework, Scope
-from dwd.features.audit.recording.hook.jobs import record_job_first
+from dwd.features.audit.recording.hook.jobs import record_job_start
 from dwd.features.audit.recording.hook.request_auditor import RequestAuditor
 from dwd.features.backup.catalogue.entries import Policy, policies
 from dwd.features.backup.core.timetable import Timetable
@@ -122,7 +122,7 @@ async def test_job_needs_its_starters_grant_as_long_as_it_touches_objects(clinic
         row: Any = SimpleNamespace(
             kind="class.dispose", arguments=arguments_of({"bucket": "phi"}), asked_by=by, step=step
         )
-        return clinic.safeguards.missing_grant(row)
+        return clinic.safeguards.describe_missing_grant(row)
 
     await clinic.enable()
     await clinic.grant(60, person="op", role=GrantRole.CUSTODIAN)
@@ -136,7 +136,7 @@ async def test_job_in_a_strict_bucket_starts_only_once_that_is_recorded(clinic: 
     middleware = clinic.middleware
     middleware.witness = RequestAuditor(clinic.trail, clinic.clock)
     middleware.demands.append(lambda request: Audit.STRICT if request.bucket == "phi" else Audit.OFF)
-    middleware.admin_checks.append(partial(record_job_first, middleware))
+    middleware.admin_checks.append(partial(record_job_start, middleware))
     await middleware.admit(job("bucket.empty", {"bucket": "phi"}))
     assert [act.outcome for act in clinic.trail.acts] == [Outcome.BEGUN]
     clinic.trail.quorum = False

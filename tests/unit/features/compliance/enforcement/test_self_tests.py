@@ -18,13 +18,13 @@ from dwd.api.s3.options import GatewayOptions
 from dwd.api.s3.server import S3Server
 from dwd.base.errors import Unavailable
 from dwd.base.formats.compliance import Framework, NotRefused, Scope, State
-from dwd.base.ids import JobId, stamp_of
+from dwd.base.ids import JobId, stamp_from_unix_ms
 from dwd.base.replication import REPLICATION, Replication, Strategy, encode_replication
 from dwd.base.units import DAY_SECONDS
 from dwd.features.audit.recording.core.space import Limit
 from dwd.features.audit.wiring import install_audit_hook
 from dwd.features.backup.capture.policy_cursors import PolicyCursor, policy_cursors
-from dwd.features.backup.catalogue.entries import Outcome, Policy, Run, VerifyResult, policies, verify_results
+from dwd.features.backup.catalogue.entries import Outcome, Policy, Run, VerifyResult, policies, verification_records
 from dwd.features.backup.core.timetable import Timetable
 from dwd.features.backup.schedules import set_schedule
 from dwd.features.compliance.enforcement.checks.access import AccessChecks
@@ -34,7 +34,7 @@ from dwd.features.compliance.enforcement.checks.data import DataChecks
 from dwd.features.compliance.enforcement.core.grants import REVIEW_MS
 from dwd.features.compliance.enforcement.self_test_client import S3Endpoint
 from dwd.features.drills.core.report import Point, Result
-from dwd.features.runbooks.api.lint import known_verbs
+from dwd.features.runbooks.api.lint import list_jobs_and_methods
 from dwd.net.http.reloading_tls import ReloadingTls
 from dwd.objects.credentials import ControlCredentials
 from dwd.objects.documents import store_document
@@ -43,7 +43,7 @@ from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.unit.features.compliance.enforcement.conftest import OWNER, PHI, Clinic, spec
 
 SelfTest = Callable[[Scope], Awaitable[str]]
-known_verbs()  # loads the messages of all services, as a daemon does
+list_jobs_and_methods()  # loads the messages of all services, as a daemon does
 
 
 @asynccontextmanager
@@ -177,7 +177,7 @@ async def test_backups_and_drills_hold_while_they_are_verified_passed_and_in_dat
 
     async def conclude(outcome: Outcome, result: Result) -> None:
         verdict = VerifyResult(outcome=outcome, job=JobId(1), started_unix_ms=now, ended_unix_ms=now, summary="")
-        await verify_results(dr, "vault").put("content", verdict)
+        await verification_records(dr, "vault").put("content", verdict)
         point = Point(job="j2", began_unix_ms=now, result=result, rto_seconds=None, rpo_seconds=None)
         await dr.records("drill.verdict", Point).put("node-loss", point)
 
@@ -186,7 +186,7 @@ async def test_backups_and_drills_hold_while_they_are_verified_passed_and_in_dat
     await set_schedule(dr, "drill/node-loss", kind="", arguments={}, timetable=Timetable(cron="daily"), asked_by="")
     assert re.search("no backup.*has not run", await lacking())
     await policy_cursors(dr).put(
-        "nightly", PolicyCursor(last=Run(backup=1, digest=b"", policy="nightly", cut=stamp_of(now)))
+        "nightly", PolicyCursor(last=Run(backup=1, digest=b"", policy="nightly", cut=stamp_from_unix_ms(now)))
     )
     assert "was not verified" in await lacking()
     await conclude(Outcome.FAILED, Result.FAILED)

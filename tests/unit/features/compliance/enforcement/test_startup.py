@@ -91,7 +91,7 @@ async def test_emergency_access_is_counted_without_a_framework(clinic, context):
     assert [value for value, _ in metrics.UNREVIEWED.readings()] == [0]
     await clinic.access.emergencies.put("phi/jane/e1", spec(purpose=Purpose.EMERGENCY))
     assert "checks" in due(context)
-    await startup.workers(context)
+    await startup.build_compliance_workers(context)
     assert [value for value, _ in metrics.UNREVIEWED.readings()] == [1]
 
 

@@ -21,7 +21,7 @@ from dwd.base.units import DAY_MS
 from dwd.features.compliance.enforcement.core.history import CheckStatus, StatePeriod
 from dwd.features.compliance.reports.core import assessment
 from dwd.features.compliance.reports.core.forms import lay_out_report
-from dwd.features.compliance.reports.core.report import NOTICE, ControlResult, Period, Report, period_of
+from dwd.features.compliance.reports.core.report import NOTICE, ControlResult, Period, Report, resolve_report_period
 from dwd.features.compliance.reports.library import load_control_library
 from dwd.pb.admin.v1 import attestation_pb2
 from tests.support.features.evidence import PERIOD, START, days, made
@@ -116,11 +116,11 @@ def test_course_agrees_with_judging_each_moment_by_itself(checks: list[list[Stat
 
 
 def test_period_ends_at_the_present_and_is_never_empty() -> None:
-    assert period_of(5, 99, now_ms=50) == Period(from_unix_ms=5, to_unix_ms=50)
-    assert period_of(0, 0, now_ms=START).length_ms == 90 * DAY_MS
+    assert resolve_report_period(5, 99, now_ms=50) == Period(from_unix_ms=5, to_unix_ms=50)
+    assert resolve_report_period(0, 0, now_ms=START).length_ms == 90 * DAY_MS
     for since, until in ((50, 0), (9, 9), (9, 5), (-1, 5), (0, -5)):
         with pytest.raises(InvalidArgument):
-            period_of(since, until, now_ms=50)
+            resolve_report_period(since, until, now_ms=50)
 
 
 @pytest.mark.parametrize("framework", Framework)

@@ -82,7 +82,7 @@ class Played:
 
     async def parts(self) -> list[Part]:
         async with asyncio.timeout(60):
-            return [part async for part in self.run.parts()]
+            return [part async for part in self.run.iter_parts()]
 
     async def failure(self) -> DwError:
         with pytest.raises(DwError) as failed:

@@ -33,7 +33,7 @@ from tests.unit.features.sql.files.conftest import user
 def test_wildcards_skip_hidden_names_unless_the_pattern_asks_for_them(pattern, key, hidden):
     glob = parse_glob(f"bkt/{pattern}")
     assert glob.matches(key)
-    assert glob.hides(key) is hidden
+    assert glob.should_skip_marker(key) is hidden
 
 
 async def test_hidden_files_empty_parts_and_folders_are_not_read(lake):

@@ -235,7 +235,7 @@ async def test_queries_read_one_small_piece_at_a_time_while_clients_are_served(l
     shelf.reads.clear()
     shelf.read_gate = asyncio.Event()
     reading = asyncio.gather(one.read("bkt/large", 0, length), other.read("bkt/large", 1, length))
-    await until(lambda: shelf.reads and lake.throttle._room.waiting)
+    await until(lambda: shelf.reads and lake.throttle._room.waiter_count)
     shelf.read_gate.set()
     assert await reading == [LARGE[:length], LARGE[1 : length + 1]]
     assert [size for _, _, size in shelf.reads] == [SMALL_PIECE_BYTES] * 4
@@ -264,7 +264,7 @@ async def test_accesses_of_a_kept_result_are_refused_once_a_right_is_withdrawn(l
 
 async def test_cache_counts_the_buffer_that_a_view_keeps_alive():
     block = memoryview(bytes(range(250)) * 40)
-    small, large = range_cache.compact([block[:100]]), range_cache.compact([block[:8_000]])
+    small, large = range_cache.join_pieces([block[:100]]), range_cache.join_pieces([block[:8_000]])
     assert (small, type(small)) == (block[:100], bytes)
     assert large.obj is block.obj
     ranges = range_cache.RangeCache(ManualClock(), lambda: 9_000 + range_cache.ENTRY_BYTES)

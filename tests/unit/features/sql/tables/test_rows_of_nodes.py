@@ -19,10 +19,10 @@ from dwd.base.units import DAY_MS, UNIX_MS_MAX
 from dwd.blocks.healing.repair_log import Entry, RepairLog, RepairState
 from dwd.features.audit.sql_table import scan_audit_rows
 from dwd.features.metrics import catalogue
-from dwd.features.metrics.sql_table import metric_rows, spans
+from dwd.features.metrics.sql_table import metric_rows, split_into_query_spans
 from dwd.features.sql.api import repair_history
 from dwd.features.sql.core.pages import Row
-from dwd.features.sql.core.ranges import Range, complement, point, time_value
+from dwd.features.sql.core.ranges import Range, complement, encode_time_bound, point
 from dwd.features.sql.core.scans import Scan
 from dwd.features.sql.tables import events
 from dwd.runtime.observability.query import Answer, Query, Span
@@ -55,7 +55,11 @@ async def every(batches: AsyncIterator[Iterable[Row]]) -> list[Row]:
 
 
 def times(since: int, until: int, now: int) -> list[tuple[int, int]]:
-    return [(at, span.step) for span in spans(since, until, now_ms=now) for at in reversed(span.times_ms(now))]
+    return [
+        (at, span.step)
+        for span in split_into_query_spans(since, until, now_ms=now)
+        for at in reversed(span.times_ms(now))
+    ]
 
 
 def test_period_chooses_rows_of_metrics_and_never_changes_them() -> None:
@@ -81,7 +85,7 @@ class OneHistory:
     async def ask(self, queries: tuple[Query, ...], span: Span, deadline: float) -> Answer:
         self.calls += 1
         await asyncio.sleep(0)  # the history counts a read as over in the next turn
-        if span.points > 2:
+        if span.point_count > 2:
             raise InvalidArgument("metrics.query", "too large")
         results = tuple([await self._node.ask(query, span) for query in queries])
         return Answer(times_ms=span.times_ms(0), results=results, unreachable=("n2",))
@@ -92,7 +96,7 @@ async def test_metrics_have_a_row_a_minute_and_need_every_node_that_is_asked_for
 ) -> None:
     node = HistoryNode(tmp_path / "history")
     monkeypatch.setattr(catalogue, "instruments", lambda: {node.requests.name: node.requests})
-    period = {"time": (Range(time_value(MIDNIGHT_MS + 1), time_value(UNIX_MS_MAX)),)}
+    period = {"time": (Range(encode_time_bound(MIDNIGHT_MS + 1), encode_time_bound(UNIX_MS_MAX)),)}
     scan = Scan(table="metrics", columns=("increase",), filter=(period | {"node": complement((point(b"n2"),))},))
     with closing(node.archive):
         await node.local.begin()

@@ -11,7 +11,7 @@ import pytest
 from dwd.base.errors import DwError, SafetyRefused, Unavailable, VersionRefused
 from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, NodeId
 from dwd.base.migrations import CHECKSUM_CHANGED, Kind, Scope
-from dwd.base.releases import THIS, series_at
+from dwd.base.releases import THIS, series_for_active_version
 from dwd.features.upgrade.core.values import FINALIZE, ROLL, Phase
 from dwd.features.upgrade.migrations.engine import BATCH_ROWS, BATCH_ROWS_MAX, OVERLOADED_SECONDS
 from dwd.features.upgrade.migrations.ports import HeldGroup, NodeVersions
@@ -83,7 +83,7 @@ async def test_upgrade_is_recorded_and_finalised_when_it_was_made_by_hand(last: 
     assert (world.versions(), world.rehearsed) == ({NEXT}, [])
     made = world.upgrade()
     assert (made.number, made.phase, made.by) == (number, Phase.FINALIZED, "test")
-    assert (made.source, made.order.target) == (f"{series_at(NEWEST).name}.0", str(THIS))
+    assert (made.source, made.order.target) == (f"{series_for_active_version(NEWEST).name}.0", str(THIS))
 
 
 @virtually

@@ -154,7 +154,7 @@ class _Meta:
 
     async def read_group(self, group: GroupId, query: Any, *, deadline: float) -> Any:
         if isinstance(query, GetLedger | CountRows):
-            return applied_table.answer(self.view.cluster.machines[group].tx, query)
+            return applied_table.run_query(self.view.cluster.machines[group].tx, query)
         return await self.view.read(query, deadline=deadline)
 
     async def migrate(self, group: GroupId, command: Any, *, active: int, deadline: float, fence: Fence) -> Receipt:

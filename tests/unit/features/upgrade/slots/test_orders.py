@@ -224,7 +224,7 @@ async def test_series_is_skipped_only_while_the_node_is_stopped(node: Node, tmp_
     node.settings = node.settings.model_copy(
         update={"node": node.settings.node.model_copy(update={"data_dir": tmp_path})}
     )
-    write_marker(OsFiles(), paths_of(node.settings).owner, cluster=CLUSTER, node="1", version=SERIES[0].version)
+    write_marker(OsFiles(), paths_of(node.settings).data_marker, cluster=CLUSTER, node="1", version=SERIES[0].version)
     async with node.running():
         with pytest.raises(SafetyRefused, match=r"cannot skip 1\.1.*release\.skipped"):
             await node.activate(NEXT)
@@ -299,9 +299,9 @@ async def test_release_is_unfit_when_it_fails_hangs_or_talks_nonsense(machine: M
 
     machine.answer(NEW, "examine", [])
     assert "cannot check" in await fault()
-    (machine.release_dir.slot(NEW).path / "examine.json").unlink()
+    (machine.release_dir.require_slot(NEW).path / "examine.json").unlink()
     assert "`dwd examine` of 1.1.0 ended with exit code 1: " in await fault()
     machine.behave(NEW, "loading")
     assert "did not respond" in await fault(0.05)
-    machine.release_dir.slot(NEW).python.unlink()
+    machine.release_dir.require_slot(NEW).python.unlink()
     assert "cannot check 1.1.0: FileNotFoundError" in await fault()

@@ -89,7 +89,7 @@ async def test_new_release_loads_before_the_old_one_stops_and_goes_only_afterwar
     async with supervising(machine) as supervisor:
         await serves(supervisor, OLD)
         supervisor.switch(NEW)
-        assert (machine.identity / "slot" / "active").resolve() == machine.release_dir.slot(NEW).path
+        assert (machine.identity / "slot" / "active").resolve() == machine.release_dir.require_slot(NEW).path
         assert not supervisor.look().running
         await serves(supervisor, NEW)
         before = supervisor.look()
@@ -255,7 +255,7 @@ async def test_slot_cannot_be_removed_while_its_daemon_runs(machine: Machine) ->
 
 
 async def test_daemon_starts_although_a_stranger_has_locked_its_slot(machine: Machine) -> None:
-    with hold_flock(machine.release_dir.slot(OLD).path, fcntl.LOCK_EX):
+    with hold_flock(machine.release_dir.require_slot(OLD).path, fcntl.LOCK_EX):
         async with supervising(machine) as supervisor:
             await until(lambda: supervisor.look().ready or supervisor.look().crashes > 0)
             assert supervisor.look().ready

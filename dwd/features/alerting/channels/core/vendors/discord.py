@@ -25,7 +25,7 @@ _ESCAPES = str.maketrans({mark: f"\\{mark}" for mark in "\\*_~`|<>[]#@"})
 _FENCED = "```\n{}\n```"
 
 
-def request(secrets: Secrets, notification: Notification) -> Request:
+def build_request(secrets: Secrets, notification: Notification) -> Request:
     colours = {Action.TRIGGER: _COLOURS[notification.severity], Action.RESOLVE: _GREEN}
     embed: dict[str, object] = {
         "title": fit_text(message_text.headline(notification), TITLE_MAX, _ESCAPES),
@@ -34,7 +34,7 @@ def request(secrets: Secrets, notification: Notification) -> Request:
     }
     if details := message_text.format_details_without_files(notification):
         embed["description"] = fit_text(details, DESCRIPTION_MAX, _ESCAPES)
-    if command := message_text.command_of(notification):
+    if command := message_text.suggested_command(notification):
         embed["fields"] = [{"name": "Run", "value": _format_command(command)}]
     return Request(
         url=_add_wait_parameter(secrets.url),

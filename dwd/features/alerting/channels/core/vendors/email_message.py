@@ -36,7 +36,7 @@ def build_email(mail: Mail, notification: Notification) -> bytes:
     message["Message-ID"] = make_message_id("message", notification.delivery_id)
     message["References"] = make_message_id("incident", notification.dedup_key)
     message["Auto-Submitted"] = "auto-generated"
-    command = message_text.command_of(notification)
+    command = message_text.suggested_command(notification)
     parts = (
         message_text.headline(notification),
         f"Run:\n    {command}" if command else "",

@@ -38,7 +38,7 @@ _HTML = str.maketrans({"<": "&lt;"})
 _ALIAS = re.compile(r"[A-Za-z0-9][A-Za-z0-9._:-]{0,511}")
 
 
-def request(channel: Channel, secrets: Secrets, notification: Notification) -> Request:
+def build_request(channel: Channel, secrets: Secrets, notification: Notification) -> Request:
     verb = {Action.ACKNOWLEDGE: "acknowledge", Action.RESOLVE: "close"}.get(notification.action)
     if verb is None:
         return _build_request(channel, secrets, "/v2/alerts", _build_alert(channel, notification))

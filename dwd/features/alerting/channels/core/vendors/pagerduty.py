@@ -25,7 +25,7 @@ DETAILS_MAX = 32_000
 LABELS_MAX = 32
 
 
-def request(channel: Channel, secrets: Secrets, notification: Notification) -> Request:
+def build_request(channel: Channel, secrets: Secrets, notification: Notification) -> Request:
     event: dict[str, object] = {"routing_key": secrets.key}
     path = "/v2/change/enqueue"
     if notification.action is Action.MESSAGE:

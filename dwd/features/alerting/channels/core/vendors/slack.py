@@ -19,12 +19,12 @@ _FENCE = "```"
 _ESCAPES = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;"})
 
 
-def request(secrets: Secrets, notification: Notification) -> Request:
+def build_request(secrets: Secrets, notification: Notification) -> Request:
     headline = message_text.headline(notification)
     blocks: list[object] = [{"type": "header", "text": _format_plain(headline, HEADER_MAX)}]
     if details := message_text.format_details_without_files(notification):
         blocks.append({"type": "section", "text": _format_plain(details, TEXT_MAX)})
-    if command := message_text.command_of(notification):
+    if command := message_text.suggested_command(notification):
         blocks.append({"type": "section", "text": _format_command(command)})
     blocks.append({"type": "context", "elements": [_format_plain(message_text.format_origin(notification), TEXT_MAX)]})
     message = {

@@ -21,7 +21,7 @@ Teams accepts 28 KB, counted in UTF-16. The details and the card's other three l
 _COLOURS = {Severity.CRITICAL: "Attention", Severity.WARNING: "Warning", Severity.INFO: "Accent"}
 
 
-def request(secrets: Secrets, notification: Notification) -> Request:
+def build_request(secrets: Secrets, notification: Notification) -> Request:
     colour = {Action.TRIGGER: _COLOURS[notification.severity], Action.RESOLVE: "Good"}.get(notification.action)
     body = [_make_line(message_text.headline(notification), size="Medium", weight="Bolder", color=colour or "Default")]
     bytes_left = DETAILS_MAX
@@ -30,7 +30,7 @@ def request(secrets: Secrets, notification: Notification) -> Request:
         body.append(line if bytes_left >= 0 else _make_line(message_text.ELLIPSIS))
         if bytes_left < 0:
             break
-    if command := message_text.command_of(notification):
+    if command := message_text.suggested_command(notification):
         body.append(_make_line(command, fontType="Monospace"))
     body.append(_make_line(message_text.format_origin(notification), size="Small", isSubtle=True))
     card = {"type": "AdaptiveCard", "version": "1.4", "msteams": {"width": "Full"}, "body": body}

@@ -21,7 +21,7 @@ VERSION = 1
 ALERTS_MAX = 1_000
 
 
-def request(secrets: Secrets, notification: Notification, now_unix_ms: int) -> Request:
+def build_request(secrets: Secrets, notification: Notification, now_unix_ms: int) -> Request:
     body = encode_json(_build_document(notification))
     headers = {"X-Dwd-Delivery": quote(notification.delivery_id, errors="replace")}
     if secrets.key:

@@ -59,7 +59,7 @@ def translate_subscript(context: Context, node: Node) -> Node | None:
     is_negative = any(int(literal_of(bound, "INTEGER") or 0) < 0 for bound in bounds)
     if (all(plain) and not is_negative) or bounds[2:] or value["class"] == "FUNCTION" or context.kind(value) != "array":
         return None
-    if function_name(context.scopes.definition(value)) in {"split", "string_split", "str_split", "list"}:
+    if function_name(context.scopes.find_definition(value)) in {"split", "string_split", "str_split", "list"}:
         return None
     if is_negative:
         raise unsupported_error(

@@ -70,7 +70,7 @@ def _cast_jsonb(context: Context, node: Node) -> Node | None:
 
 def _cast_by_spelling(context: Context, node: Node) -> Node | None:
     target, child = node["type_expr"], node["child"]
-    word, spelling = context.first_word(target), context.spelling(target)
+    word, spelling = context.first_word(target), context.source_text(target)
     modifier = int(match[1]) if (match := _MODIFIER.search(spelling)) else None
     name = target["type_name"].lower()
     if spelling == '"char"':

@@ -112,7 +112,7 @@ class ColumnNames:
         if kind["type_name"] == "list":
             return self._type_name(kind["children"][0])
         word = self._context.first_word(kind) or fold_case(kind["type_name"])
-        words = self._context.spelling(kind).lower().replace("(", " ").split()
+        words = self._context.source_text(kind).lower().replace("(", " ").split()
         if word == "float" and (bits := "".join(filter(str.isdecimal, "".join(words))))[:3] and int(bits[:3]) <= 24:
             return "float4"
         return "varchar" if "varying" in words else f"{word}tz" if "with" in words else _TYPES.get(word, word)
@@ -167,7 +167,7 @@ def format_result(context: Context) -> None:
     query = context.tree
     for index, item in enumerate(query.get("select_list", ())):
         bare, name = item | {"alias": ""}, {"alias": name_of(item)}
-        if length := context.scopes.definition(item).get("padded_to"):
+        if length := context.scopes.find_definition(item).get("padded_to"):
             query["select_list"][index] = fill("rpad($1, $2, ' ')", bare, constant(length)) | name
         elif function_name(item) == "row" or is_whole_row(context, item):
             if any(

@@ -32,7 +32,7 @@ def translate_comparison(context: Context, node: Node) -> Node | None:
     given = list(operands(node))
     if all(function_name(operand) == "row" for operand in given):
         return _compare_rows(context, node["type"], [arguments(operand) for operand in given])
-    origins = [context.scopes.definition(operand) for operand in given]
+    origins = [context.scopes.find_definition(operand) for operand in given]
     changed = {}
     if any(map(context.is_jsonb, given)):
         require_sortable(context, given if "THAN" in node["type"] or "BETWEEN" in node["type"] else [])
@@ -60,7 +60,7 @@ def _translate_nullif(context: Context, value: Node, other: Node) -> Node | None
 
 def require_sortable(context: Context, keys: list[Node]) -> None:
     """Rejects JSON sort keys. DuckDB would sort them as text, putting 10 before 9."""
-    origins = map(context.scopes.definition, keys)
+    origins = map(context.scopes.find_definition, keys)
     if any(origin.get("postgres_kind") in {"json", "jsonb"} or _is_cast_to_json(origin) for origin in origins):
         raise unsupported_error("sorting JSON, or comparing it by size,", "use ->>, as in (j ->> 'price')::numeric")
 

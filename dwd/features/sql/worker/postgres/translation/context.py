@@ -76,7 +76,7 @@ class Context(TypedTree):
             name = self.type_of(node)
             kind = kind_of(name)
             if name in INTEGERS or kind in {"float", "json"}:
-                origin = self.scopes.definition(node)
+                origin = self.scopes.find_definition(node)
                 kind = origin.get("postgres_kind") or self._derive_kind(origin, kind)
                 if united := self.scopes.union_peers(node):
                     kinds = {"*" if item["class"] == "STAR" else self.kind(item) for item in (origin, *united)}
@@ -97,7 +97,7 @@ class Context(TypedTree):
         return "int" if kinds == {"int"} and (name != "sum" or self._is_int4(given[0])) else "decimal"
 
     def _is_int4(self, node: Node) -> bool:
-        origin = self.scopes.definition(node)
+        origin = self.scopes.find_definition(node)
         name = origin.get("function_name", "")
         if given := arguments(origin) if name != "sum" and KEEPS_KIND.fullmatch(name) else branches(origin):
             return all(self.kind(operand) in {"date", ""} or self._is_int4(operand) for operand in given)
@@ -105,7 +105,7 @@ class Context(TypedTree):
 
     def is_jsonb(self, node: Node) -> bool:
         """Returns whether a rule has marked the expression as `jsonb`. It does not ask DuckDB for the type."""
-        return self.scopes.definition(node).get("postgres_kind") == "jsonb"
+        return self.scopes.find_definition(node).get("postgres_kind") == "jsonb"
 
     def value(self, node: Node) -> Value:
         """Returns the value of a string literal or of a parameter."""
@@ -156,7 +156,7 @@ class Context(TypedTree):
         name = self._derived_names[value]
         return {"class": "PARAMETER", "type": "VALUE_PARAMETER", "identifier": name}
 
-    def spelling(self, node: Node) -> str:
+    def source_text(self, node: Node) -> str:
         """Returns a node's text as the caller wrote it.
 
         The syntax tree loses some differences, such as that between `char` and `varchar`.

@@ -156,7 +156,7 @@ class _GuardInserter:
 
     def _qualify(self, use: Node) -> Node:
         """Qualifies a column with its table. In HAVING, DuckDB would otherwise treat it as a select-list alias."""
-        scope = self._context.scopes.of(use)
+        scope = self._context.scopes.get_scope(use)
         tables = [
             table for table in tables_of(scope.source) if table_of(self._context, replace(scope, source=table), use)
         ]
@@ -164,7 +164,7 @@ class _GuardInserter:
         return copy_tree(use | {"column_names": [*filter(None, [alias]), *use["column_names"]]})
 
     def _any_column(self, query: Node) -> Node | None:
-        scope = self._context.scopes.of(query)
+        scope = self._context.scopes.get_scope(query)
         paths = (
             (alias_of(table), name) for table in tables_of(scope.source) for name in self._context.columns(scope, table)
         )
@@ -176,7 +176,7 @@ class _GuardInserter:
         DuckDB would otherwise compute them even if no row passes the guards. The tables of a correlated subquery are
         left unchanged, or DuckDB would compute them once for each outer row.
         """
-        is_correlated = partial(self._is_correlated, self._context.scopes.of(node if "scope" in node else query))
+        is_correlated = partial(self._is_correlated, self._context.scopes.get_scope(node if "scope" in node else query))
         is_alone = not is_correlated(subquery)
         for part in list(_find_selects(subquery)):
             tests = _split_conjuncts(part["where_clause"]) if part.get("where_clause") else []
@@ -201,7 +201,7 @@ class _GuardInserter:
         scopes, outer = self._context.scopes, set(map(id, around.chain()))
         for use in walk_nodes(part):
             if "scope" in use and "column_names" in use:
-                inner = takewhile(lambda scope: id(scope) not in outer, scopes.of(use).chain())
+                inner = takewhile(lambda scope: id(scope) not in outer, scopes.get_scope(use).chain())
                 if not any(table_of(self._context, scope, use) for scope in inner):
                     return True
         return False

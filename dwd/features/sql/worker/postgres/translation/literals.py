@@ -48,7 +48,7 @@ def translate_literal(context: Context, node: Node) -> Node | None:
             return as_kind("float", node)  # a "numeric" would be rounded like a quotient
         context.may_have_numerics = True
         return as_kind("numeric", node)
-    if context.first_word(node) == "e" and "\\u" in (written := context.spelling(node)).lower():
+    if context.first_word(node) == "e" and "\\u" in (written := context.source_text(node)).lower():
         try:
             text = _STRING_ESCAPE.sub(_unescape, written[2:-1])
             return constant(text.encode("utf-16", "surrogatepass").decode("utf-16"))

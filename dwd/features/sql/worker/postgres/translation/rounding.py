@@ -44,7 +44,7 @@ def is_numeric(context: Context, node: Node) -> bool:
 def _may_be_numeric(context: Context, node: Node) -> bool:
     if "postgres_kind" in node:
         return bool(node["postgres_kind"] == "numeric")
-    if (origin := context.scopes.definition(node)) is not node:
+    if (origin := context.scopes.find_definition(node)) is not node:
         return any(is_numeric(context, source) for source in (origin, *context.scopes.union_peers(node)))
     name = node.get("function_name", "").lower()
     if name in {"sqrt", "ln", "log"} or STATISTICS.fullmatch(name):
@@ -172,7 +172,7 @@ def _round_untraced_sources(context: Context, query: Node) -> None:
 
     This applies if the subquery is read as a whole row, through PIVOT, or through a renamed or modified star.
     """
-    scope = context.scopes.of(query)
+    scope = context.scopes.get_scope(query)
     has_modified_star = any(has_star(item) and not is_plain_star(item) for item in query["select_list"])
     names = {
         fold_case(".".join(part.get("column_names", ()))) for item in query["select_list"] for part in walk_nodes(item)
@@ -186,7 +186,7 @@ def _round_untraced_sources(context: Context, query: Node) -> None:
             renames_star = (
                 is_renamed
                 and "values" not in first["from_table"]
-                and any(map(has_star, context.scopes.of(first).items))
+                and any(map(has_star, context.scopes.get_scope(first).items))
             )
             if has_modified_star or renames_star or source is not table or fold_case(alias_of(table)) in names - {""}:
                 round_columns(context, inner)
@@ -200,14 +200,14 @@ def _join_keys(context: Context, query: Node, join: Node) -> Iterator[Node]:
     for side in sides:
         yield from _join_keys(context, query, side)
     if join.get("ref_type") == "NATURAL":
-        left, right = (set(map(fold_case, context.columns(context.scopes.of(query), side))) for side in sides)
+        left, right = (set(map(fold_case, context.columns(context.scopes.get_scope(query), side))) for side in sides)
         names = left & right
     for table in tables_of(join):
         yield from (column(*filter(None, (alias_of(table), name))) | {"scope": query["scope"]} for name in names)
 
 
 def _round_at_source(context: Context, use: Node) -> None:
-    _round_each(context, [context.scopes.definition(use), *context.scopes.union_peers(use)])
+    _round_each(context, [context.scopes.find_definition(use), *context.scopes.union_peers(use)])
 
 
 def _round_each(context: Context, values: list[Node], *, keep_names: bool = False) -> None:

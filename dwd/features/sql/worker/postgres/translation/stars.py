@@ -27,7 +27,7 @@ class _Column(NamedTuple):
 
 def expand_stars(context: Context, query: Node) -> None:
     """Expands the stars of a select list in place. A star with DuckDB extensions, such as EXCLUDE, is left alone."""
-    items, scope = query["select_list"], context.scopes.of(query)
+    items, scope = query["select_list"], context.scopes.get_scope(query)
     _require_clear_order(query, _ambiguous_names(query))
     if not any(map(is_plain_star, items)):
         return
@@ -116,7 +116,7 @@ def _expand_source(context: Context, scope: Scope, source: Node) -> list[_Column
 
 def _expand_names(context: Context, query: Node) -> list[str]:
     if "expanded_names" not in query:
-        scope, names = context.scopes.of(query), []
+        scope, names = context.scopes.get_scope(query), []
         for item, name in zip(query["select_list"], query.get("postgres_names", ()), strict=False):
             names += [name] if name else [entry.name for entry in _expand_star(context, scope, item)]
         query["expanded_names"] = names

@@ -67,7 +67,7 @@ def format_as_text(context: Context, node: Node) -> Node:
 
 def is_whole_row(context: Context, node: Node) -> bool:
     """Returns whether the node uses a table's name as a value, as `t` does in SELECT t FROM t."""
-    scope, path = context.scopes.of(node), [fold_case(part) for part in node.get("column_names", ())]
+    scope, path = context.scopes.get_scope(node), [fold_case(part) for part in node.get("column_names", ())]
     if not any([fold_case(alias_of(table))] == path and "function" not in table for table in tables_of(scope.source)):
         return False
     return context.kind(node) == "struct" and path[0] not in map(fold_case, context.columns(scope, scope.source or {}))

@@ -114,7 +114,7 @@ def _translate(context: Context, node: Node) -> None:
     """Translates a node in place, because scopes refer to it."""
     new = None
     if "column_names" in node and "scope" in node:
-        context.scopes.correlate(node, lambda scope: table_of(context, scope, node))
+        context.scopes.record_source_scope(node, lambda scope: table_of(context, scope, node))
     if sorted_by := sort_keys(node):
         require_sortable(
             context, with_referenced_items(first_select(node) if "setop_type" in node else node, sorted_by)
