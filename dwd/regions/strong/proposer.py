@@ -66,7 +66,7 @@ class Proposer:
         """
         request = AskVote(query=GetVote(bucket=pact.bucket, key=key, era=pact.era))
         votes = await self._quorums.ask_majority(pact, request, deadline=deadline)
-        top = decrees.newest_vote(votes)
+        top = decrees.newest(votes)
         if top.accepted >= ballot_min:
             if not top.accepted:
                 return None
@@ -111,7 +111,7 @@ class Proposer:
             replies = await self._quorums.ask_majority(pact, AskToVote(command=vote), deadline=deadline)
             highest = max(reply.vote.promised for reply in replies)
             if all(reply.granted for reply in replies):
-                top = decrees.newest_vote([reply.vote for reply in replies])
+                top = decrees.newest([reply.vote for reply in replies])
                 before = top.decree if top.accepted else local.shown
                 decree = before if motion is None else decrees.amended(before, motion)
                 if decree != before:

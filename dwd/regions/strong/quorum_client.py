@@ -117,7 +117,7 @@ class QuorumClient:
 
     async def _collect_majority(self, pact: Pact, request: Ask[A], deadline: float) -> list[A]:
         charter = self.federation().charter
-        needed, voters = bucket_config.quorum_size(charter, pact), bucket_config.voters(charter, pact)
+        needed, voters = bucket_config.quorum(charter, pact), bucket_config.voters(charter, pact)
         answers, why = await self.run_until_quorum(needed, voters, partial(self.ask, request), deadline=deadline)
         if len(answers) < max(needed, 1):
             raise Unavailable(

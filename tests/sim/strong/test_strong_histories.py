@@ -30,9 +30,9 @@ def _forgetful(decree: Decree, motion: Motion) -> Decree:
 
 PLANTED: dict[str, tuple[str, Any]] = {
     "promise-broken": ("dwd.meta.core.shard.strong.votes.voted", _faithless),
-    "minority-decides": ("dwd.regions.strong.core.bucket_config.quorum_size", lambda *_: 1),
+    "minority-decides": ("dwd.regions.strong.core.bucket_config.quorum", lambda *_: 1),
     "bytes-in-one-region": ("dwd.regions.strong.core.bucket_config.copies", lambda *_: 1),
-    "first-vote-counts": ("dwd.regions.strong.core.decrees.newest_vote", lambda votes: votes[0]),
+    "first-vote-counts": ("dwd.regions.strong.core.decrees.newest", lambda votes: votes[0]),
     "unchosen-is-read": ("dwd.regions.strong.core.decrees.is_chosen", lambda _: True),
     "draft-judged-twice": ("dwd.regions.strong.core.decrees.amended", _forgetful),
     "order-by-clock": ("dwd.regions.strong.core.decrees.next_dot", lambda *_: 0),

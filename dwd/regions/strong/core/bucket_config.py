@@ -66,7 +66,7 @@ def voters(charter: FederationConfig, pact: Pact) -> list[Region]:
     return [region for region in charter.members() if region.number in pact.voters]
 
 
-def quorum_size(charter: FederationConfig, pact: Pact) -> int:
+def quorum(charter: FederationConfig, pact: Pact) -> int:
     """Returns how many voting regions must agree.
 
     If a majority of the voters was removed, the remaining voters can still close the config, provided all agree.

@@ -45,7 +45,7 @@ def next_ballot(highest: int, lot: int, lost: int) -> int:
     return ((highest >> BALLOT_RANDOM_BITS) + 1 + lost) << BALLOT_RANDOM_BITS | lot
 
 
-def newest_vote(majority: Sequence[KeyVote]) -> KeyVote:
+def newest(majority: Sequence[KeyVote]) -> KeyVote:
     """Returns the newest vote. Its value includes everything chosen before the majority answered."""
     return max(majority, key=lambda vote: (vote.accepted, vote.chosen))
 
@@ -56,7 +56,7 @@ def is_chosen(majority: Sequence[KeyVote]) -> bool:
     A vote whose accepted ballot is below its promised ballot proves nothing. The voter may have recovered that value
     from other voters after it made the promise.
     """
-    top = newest_vote(majority)
+    top = newest(majority)
     return top.chosen == top.accepted or all(vote.promised == vote.accepted == top.accepted for vote in majority)
 
 
