@@ -114,7 +114,10 @@ class DeviceScrub:
         return piece.size
 
     def _record_progress(self, piece: _Piece, current: Pass, live_bytes: int, seconds: float) -> None:
-        """Adds one step's results to the pass. Its total follows `live_bytes`, so it speeds up as the device fills."""
+        """Adds one step's results to the pass.
+
+        The pass's total follows `live_bytes`, so scrubbing speeds up as the device fills.
+        """
         done = current.done_bytes + piece.size
         self.state = replace(
             self.state,

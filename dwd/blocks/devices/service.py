@@ -34,7 +34,7 @@ BACKGROUND_BYTES_MAX = 32 * MIB
 CACHED_BYTES_MAX = 2 * MIB + 64 * KIB
 """The largest cached read that is served on the event loop. Larger reads use a thread, to avoid blocking the loop."""
 DEVICE_SHARE = 2
-"""The divisor of each memory limit above that gives one device's share.
+"""One device may use 1/DEVICE_SHARE of each memory limit above.
 
 A hung device thus cannot take all the memory and block the others.
 """

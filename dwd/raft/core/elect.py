@@ -134,7 +134,7 @@ def allow_leading(state: State, *, allowed: bool) -> None:
 
 
 def forget_leader(state: State) -> None:
-    """Forgets a leader that has been silent for too long. A replica that may not campaign does this instead."""
+    """Forgets a leader that has been silent for too long. Only a replica that may not campaign calls this."""
     state.leader = NO_REPLICA
     read.fail_forwarded_reads(state)
     reset_election_timer(state)

@@ -91,7 +91,7 @@ class Heartbeat:
     commit: LogIndex
     round: int
     held: LogIndex = ZERO_INDEX
-    """The index up to which a witness may discard entries, because enough other voters store them (`witness.py`)."""
+    """The index up to which a witness may discard entries, because enough data voters store them (`witness.py`)."""
     leader: ReplicaId = NO_REPLICA
     """The leader on whose behalf a relay sends this message, or 0 if the leader sends it."""
     fan_out: int = 0
@@ -149,7 +149,7 @@ class ReadReply:
 
 @frozen
 class SnapshotOffer:
-    """Tells the target to fetch this snapshot from the sender's node. It lags too far to catch up from the log."""
+    """Tells a target that lags too far to catch up from the log to fetch this snapshot from the sender's node."""
 
     source: ReplicaId
     target: ReplicaId

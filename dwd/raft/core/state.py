@@ -96,7 +96,7 @@ class State:
     needed: bool = False
     """Whether this witness may campaign, because a regular voter needs entries from its log to win an election."""
     held: LogIndex = ZERO_INDEX
-    """The index up to which this witness may discard its log. The leader reports that enough voters store it."""
+    """The index up to which this witness may discard entries. The leader reports that enough data voters have them."""
     clock: Clock | None = None
     """Used only for leases."""
     role: Role = Role.FOLLOWER

@@ -43,7 +43,7 @@ from dwd.raft.transport import NODES, Activity, Beat, Nap, NapReply, Transport
 LOOK_TICKS = 5
 """The interval between scans for idle groups."""
 ASK_TICKS_SHARE = 3
-"""The divisor of the minimum election timeout that gives how long a leader waits for consent to hibernate.
+"""A leader waits at most 1/ASK_TICKS_SHARE of the minimum election timeout for consent to hibernate.
 
 The leader sends no heartbeats meanwhile, so the wait must end before any member would campaign.
 """

@@ -303,7 +303,7 @@ class Host(HostView):
         return await self._quarantines.run_on_machine(self._require_replica(group), work)
 
     def set_alarm(self, group: GroupId, alarm: str | None) -> None:
-        """Shows `alarm` in the group's status, or clears it if None. It describes a fault that needs an operator."""
+        """Shows `alarm`, a fault that needs an operator, in the group's status. None clears the alarm."""
         replica = self._engine.replicas.get(group)
         if replica is not None:
             replica.alarm = alarm

@@ -50,7 +50,7 @@ class Installs:
         self._installed = installed
         self._replaced = replaced
         self._held: list[Effects] | None = None
-        """The effects that are deferred until the running snapshot install finishes."""
+        """The effects that are not persisted or applied until the running snapshot install finishes."""
         self._fetched: tuple[SnapshotMeta, Path] | None = None
         self._replacing = False
 

@@ -16,7 +16,7 @@ from dwd.raft.host.replica import Replica
 from dwd.raft.transport import Parcel
 
 NEIGHBOURS = 4
-"""How many members a learner in a relay tree compares its clock with. A group of five voters uses as many."""
+"""How many members a learner in a relay tree compares its clock with. Each of five voters also has four peers."""
 
 
 def iter_reported_nodes(replica: Replica, parcels: Sequence[Parcel]) -> Iterator[NodeId]:

@@ -53,7 +53,8 @@ async def submit(
 async def _await_batch(futures: list[asyncio.Future[Applied]]) -> Applied:
     """Waits for all commands of a batch, and returns the last log position with the list of results.
 
-    Raises OutcomeUnknown if only some commands were applied. Any other error means that no command took effect.
+    Raises OutcomeUnknown if only some commands were applied, or if any command's outcome is unknown. Any other DwError
+    means that no command took effect.
     """
     applied: list[Applied] = []
     errors: list[DwError] = []

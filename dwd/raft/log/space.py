@@ -53,7 +53,7 @@ class LogSpace:
             self._appender.seal(newest)
 
     def record_written(self, last: Position) -> None:
-        """Updates a segment's size after a durable write that ended with the frame at `last`. Seals it if full."""
+        """Updates a segment's size after a durable write whose final frame is at `last`. Seals the segment if full."""
         end, size = last.offset + last.length, self._policy.allocate_bytes
         self._sizes[last.segment] = max(end, self._sizes.get(last.segment, size))
         if end >= size:

@@ -95,7 +95,7 @@ class GroupPlan:
     kept: LogIndex
     """The last index of the chosen log."""
     losses_possible: bool
-    """Whether entries after `kept` may have been committed, and are therefore lost.
+    """Whether entries after `kept` may have been committed. The recovery would lose such entries.
 
     This is possible if the missing voters and those with unverified log tails together form a majority.
     """
