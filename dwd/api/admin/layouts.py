@@ -151,7 +151,7 @@ def get_current_layout(context: AdminContext) -> Layout | None:
 
 
 def choose_display_profile(context: AdminContext, name: str, layout: Layout) -> Profile:
-    """Returns the profile for which a layout is displayed: the named profile, or else the cluster's default."""
+    """Returns the profile used to count a layout's slots: the named profile, or else the cluster's default."""
     topology = context.meta.view.topology()
     return choose_for_layout(
         Policy(profile=name or DEFAULT_PROFILE.effective_value(topology)), layout, topology

@@ -73,7 +73,7 @@ class AdminInvoker:
             return await calls.run_unary(self.middleware, call.request, call.message(), behaviour)
 
     async def poll(self, call: AdminCall) -> Any:
-        """Calls a read-only method. The call is authorized, but skips the middleware's other checks.
+        """Calls a method that reads the cluster's state. The call is authorized, but skips the other middleware checks.
 
         It is recorded only if it is refused.
         """

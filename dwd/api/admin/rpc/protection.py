@@ -21,7 +21,7 @@ BUCKETS_NAMED_MAX = 20
 
 
 def report_local_protection(context: AdminContext) -> pb.StoredProtection:
-    """Reports how many failures the blocks can tolerate in the shards that this node leads. It uses cached counts."""
+    """Reports the failure tolerance of the blocks in the shards that this node leads, from cached counts."""
     protection, layout = context.healing.walker.summarize_protection(), _find_layout(context)
     report = pb.StoredProtection(
         single_copy_blocks=protection.single_copy_blocks,

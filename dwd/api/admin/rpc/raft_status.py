@@ -22,7 +22,7 @@ from dwd.raft.core.types import Member, MemberRole, Role
 from dwd.raft.status import GroupStatus, MemberStatus, SnapshotProgress
 
 CONTACT_SECONDS_MAX = 1e9
-"""The time since the last contact that is reported for "never", because JSON cannot encode infinity."""
+"""The value that stands for "never" as the time since the last contact, because JSON cannot encode infinity."""
 DOING_MAX = 4
 """The most pending membership changes that a status lists."""
 
