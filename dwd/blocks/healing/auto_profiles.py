@@ -129,8 +129,9 @@ class AutoProfiles:
         return node.standing is not NodeStanding.ACTIVE or (row.draining and not with_node)
 
     def _can_write(self, scheme: Profile) -> bool:
-        """Returns whether enough devices are up to write the scheme without losing any tolerance of node or zone
-        failures.
+        """Returns whether the devices that are up can hold the scheme as safely as the whole layout could.
+
+        They must tolerate as many node failures and as many zone failures.
         """
         if self._writable is None or self._writable[0] != self.revision:
             views = (self._topology.devices().get(placed.device) for placed in self._topology.layout().devices)

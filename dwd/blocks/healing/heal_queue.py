@@ -1,6 +1,6 @@
 """A bounded priority queue of repairs for the shards that this node leads, with one entry per block.
 
-The queue remembers which shards lost entries for lack of room, and the walker finds those blocks again.
+The queue remembers which shards lost entries for lack of room. The background scan finds those blocks again.
 """
 
 from __future__ import annotations
@@ -78,7 +78,7 @@ class HealQueue:
         self.retries = 0
         """Counts the requests to retry all deferred blocks.
 
-        A repair that ran during such a request sees the count change, so its block is retried too.
+        If the count changes while a repair is running and that repair fails, its block is retried too.
         """
         self.moves_held = False
         """Whether rebalancing is paused. If so, `take` skips the blocks that only need to be moved."""

@@ -1,7 +1,7 @@
 """Tracks which redundancy schemes each bucket uses, in the shards that this node leads.
 
 It reads the shards' counters, never block rows. The counters ignore storage classes, so they only identify candidates
-for conversion. The walker's row scan then exempts the candidates whose storage class needs no stronger scheme.
+for conversion. A background row scan then exempts the candidates whose storage class needs no stronger scheme.
 """
 
 from __future__ import annotations

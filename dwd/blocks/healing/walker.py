@@ -39,7 +39,7 @@ from dwd.runtime.worker import Progress
 
 PAGE = 512
 SMALL_SHARD_ROWS = 2 * PAGE
-"""The most rows that a small shard has. Its scan takes at most two pages, so the progress is not saved."""
+"""The row count up to which a shard's scan takes at most two pages, so that its progress is not saved."""
 REFRESH_SECONDS = 60.0
 """The longest pause before a shard's blocks are counted again, once the repairs from the last count are done."""
 QUEUE_LOW = QUEUE_MAX // 4

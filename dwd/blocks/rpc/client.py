@@ -47,7 +47,7 @@ INFLIGHT_BYTES_MAX = 64 * MIB
 BACKGROUND_BYTES_MAX = 16 * MIB
 """The limit on large background payloads in flight to or from one node."""
 DEVICE_SHARE = 2
-"""The divisor that limits one device to half of its node's client or background byte budget.
+"""One device may use 1/DEVICE_SHARE of its node's client or background byte budget.
 
 A hung device therefore does not block the other devices on its node.
 """

@@ -1,16 +1,17 @@
-"""Fills a layout's device lists one position (rank) at a time.
+"""Assigns each partition an ordered list of devices, filling all lists one position (rank) at a time.
 
+A slot is one position in one list. A device's share is the number of slots that it should hold.
 Every prefix of a list stays spread over failure domains, balanced and, if possible, unchanged.
 
 For each rank:
 1. a slot keeps the device it had wherever the failure domains allow it;
 2. an open slot takes the device it prefers (weighted rendezvous over nodes, then over the node's devices) of those that
    are below their share, favoring one that displaces no later entry of the list;
-3. what is still unbalanced is moved slot by slot: devices below their share take from those that can give, devices
-   above it give away, directly where that is possible, else along the shortest chain of devices.
+3. slots are reassigned one at a time, to devices below their share and away from devices above it. If no direct move
+   is possible, slots shift along the shortest chain of devices.
 
-A device is within its share when it holds between floor(0.99 x target) and ceil(1.01 x target) slots: the slack is what
-keeps rounding from moving data, and it is half of what is promised.
+A device is within its share when it holds between floor(0.99 x target) and ceil(1.01 x target) slots. This 1% tolerance
+keeps rounding from moving data. It is half of the 2% that `placement` guarantees.
 
 Source: rendezvous hashing, Thaler & Ravishankar 1998; weights after Schindelhauer & Schomaker 2005; the chains are
 augmenting paths of a bipartite flow (Ford & Fulkerson 1956).
@@ -35,7 +36,7 @@ CANDIDATES_MAX = 128
 The planner looks for a device that does not force a later entry of the same list to move.
 """
 VAIN_MAX = 64
-"""The number of consecutive devices that may find no slot to take before a balancing pass gives up."""
+"""A balancing pass stops after this many underfull devices in a row gain no slot."""
 CHAIN_CHECKS_MAX = 60_000
 """The maximum number of moves examined in one search for an augmenting path.
 
@@ -144,7 +145,7 @@ class Planner:
                 yield from members if len(members) < 2 else self._preference.sorted(partition, members)
 
     def _choose_least_full(self, partition: int, rank: int) -> int:
-        """Returns the least overloaded device that the failure domains allow, for when all such devices are full."""
+        """Returns the least overfull device that the failure domains allow. This is the fallback if all are full."""
         fitting = [d for d in range(self._count) if self._fits(partition, rank, d)]
         return min(fitting, key=lambda d: (self._used[d] / max(1.0, self._targets[rank][d]), d))
 

@@ -89,7 +89,7 @@ class Outlook:
         )
 
     def get_urgent_fields(self) -> object:
-        """Returns a snapshot of the key report fields. If it changes, the reports must be stored at once."""
+        """Returns the report fields whose changes must be stored at once, as a value for comparison."""
         return {
             (report.region, probe.region): (
                 probe.trouble,
@@ -104,7 +104,10 @@ class Outlook:
 
 
 def is_majority(answering: int, others: int) -> bool:
-    """Returns whether a region has a majority, counting itself, if `answering` of its `others` peers respond."""
+    """Returns whether a region and its responding peers form a majority.
+
+    `others` is the number of peers, and `answering` is how many of them respond.
+    """
     return 2 * (answering + 1) > others + 1
 
 

@@ -121,7 +121,7 @@ def compute_cooldown_ms(charter: FederationConfig, now_unix_ms: int) -> int:
 
 
 def describe_cooldown(charter: FederationConfig, now_unix_ms: int) -> str:
-    """Describes the wait until the next automatic failover is allowed, or returns an empty string if there is none."""
+    """Describes the remaining wait under the limit of one automatic failover per hour. Returns "" if there is none."""
     if not (hold_ms := compute_cooldown_ms(charter, now_unix_ms)):
         return ""
     return f"automatic failover is held back for {format_duration(hold_ms / 1000)} by the limit of one an hour"
@@ -153,9 +153,9 @@ def record_data_loss(charter: FederationConfig, name: str, risk: Risk) -> Federa
 
 
 def readmit(charter: FederationConfig, proven: Region, now_unix_ms: int) -> FederationConfig:
-    """Reopens a fenced region as a secondary, unless its epoch has changed since it caught up.
+    """Reopens a fenced region as a secondary, if the region's epoch still equals `proven.epoch`.
 
-    `proven` is the region as of the epoch in which replication must have caught up in both directions.
+    Replication must have caught up in both directions during that epoch.
     """
     region = charter.region_by_number(proven.number)
     if (region.state, region.epoch) != (RegionState.FENCED, proven.epoch):
