@@ -1,4 +1,4 @@
-"""Provides the constants of release 1.1 whose contents features now register. See `dwd.base.former_paths`."""
+"""Provides the tables that were constants in release 1.1, and that features now fill. See `dwd.base.former_paths`."""
 
 from __future__ import annotations
 

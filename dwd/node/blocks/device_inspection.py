@@ -62,8 +62,7 @@ class Inspection:
             )
 
     def seems_unmounted(self, known: KnownDevice) -> bool:
-        """Returns whether the directory seems to come from a mount point whose disk the container's host has not
-        mounted.
+        """Returns whether a container seems to have been given the host's bare mount point instead of the disk.
 
         Inside a container, the directory is a bind mount with or without the disk. Only its path within the file system
         shows the difference. For example, /dwd on the disk becomes /mnt/disk0/dwd on the host's own file system.

@@ -35,7 +35,7 @@ def lock_data_dir(files: Files, paths: Paths, *, cluster: ClusterId, node: NodeI
     """Locks the data directory and checks its owner. An empty directory is marked as this node's.
 
     Raises Conflict if another daemon holds the lock. Raises VersionRefused for data of another node or a later release
-    series. Raises StorageFailed if the directory is missing, is not writable, or holds unknown files.
+    series. Raises StorageFailed if the directory cannot be created, is not writable, or holds unknown files.
     """
     files.make_directory(paths.data)
     try:

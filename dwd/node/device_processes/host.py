@@ -178,7 +178,7 @@ class _Scrub(_Steps):
         )
 
     async def drop_order(self, order: str) -> None:
-        """Cancels the scrub request with the id `order` on all serving devices."""
+        """Turns the running scrubs that the job `order` requested into ordinary ones, on all serving devices."""
         _ = await asyncio.gather(
             *(process.call_and_record_status(DeviceServer.drop_scrub_order, order) for process in self._list_serving())
         )

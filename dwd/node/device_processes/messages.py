@@ -20,7 +20,10 @@ STREAM_BYTES_MAX = 65_536
 
 @frozen
 class ProcessConfig:
-    """The startup configuration of a device process. `calls` and `streams` are inherited file descriptors."""
+    """The startup configuration, which is the first frame that a device process reads.
+
+    `calls` and `streams` are inherited file descriptors.
+    """
 
     options: ProcessOptions
     path: Path

@@ -27,7 +27,7 @@ class Spending:
 class ChangeBudget:
     """A record of the recent automatic shard changes, used to limit further ones.
 
-    `changed_unix_ms` is when the current minimum gap between changes began.
+    `changed_unix_ms` is the time of the last change that requires a pause before the next change.
     """
 
     changed_unix_ms: int = 0

@@ -25,7 +25,7 @@ from dwd.meta.core.membership import compute_target_members, find_pinned_members
 GAP = 2
 """The minimum difference in replica counts that causes a move. At 1, a replica would move back and forth."""
 RELIEF = 0.8
-"""The highest load that either node may have after a move off a busy node, as a share of that node's current load."""
+"""After a move off a busy node, both nodes' loads must be at most this share of the source's current load."""
 NODES_A_ZONE = 8
 TRIES_MAX = 32
 """NODES_A_ZONE and TRIES_MAX limit the nodes and moves that are examined in a large cluster."""

@@ -20,9 +20,9 @@ NODES_MIN = 3
 A smaller cluster has only one voter, and stops if that voter fails.
 """
 OUTAGE_SHARE = 3
-"""The divisor in the test for a temporary outage, during which autopilot removes no node.
+"""Autopilot assumes a temporary outage if several nodes, and at least 1/OUTAGE_SHARE of all nodes, are down.
 
-An outage is assumed if more than one node is down, and they make up at least 1/OUTAGE_SHARE of all nodes.
+It removes no node during such an outage.
 """
 MOVING = ("node.", "device.", FAILOVER_JOBS)
 """The prefixes of the job kinds that block autopilot. It starts no removal while such a job is running."""
