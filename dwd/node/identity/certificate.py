@@ -24,7 +24,7 @@ from dwd.runtime.observability.metrics import Audience, gauge
 LEAVE_SECONDS_MAX = 3_600.0
 """How long calls that use the previous certificate may continue."""
 LEAVE_EARLY_SECONDS = 2.0
-"""How long before the old certificate expires its calls are closed, so that no peer has to reject them."""
+"""Calls that use the old certificate are closed this long before it expires, so no peer has to reject them."""
 
 SECONDS_LEFT = gauge(
     "dwd.node.certificate.left", "Time until this node's certificate expires", "s", needed_by=Audience.ON_CALL

@@ -39,7 +39,7 @@ from dwd.runtime.worker import Progress
 LOOK_SECONDS_MAX = 60.0
 LOOKS_PER_LIFE = 12
 RECOVERED_SECONDS_MIN = 6 * 3_600.0
-"""How long before its expiry a recovered certificate is renewed even without contact to the cluster."""
+"""A recovered certificate is renewed this long before it expires, even if the cluster has not been reached."""
 
 RENEWALS = counter(
     "dwd.node.certificate.renewals",
