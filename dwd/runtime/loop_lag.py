@@ -22,7 +22,7 @@ QUIET_SKIPPED_PROBES = 3
 RECENT_PROBES = 20
 """The number of probes that `LoopLag.seconds` covers, which span five seconds."""
 BLOCKED_SECONDS = 1.0
-"""The event loop delay from which a warning is logged. It is comparable to an election timeout."""
+"""The shortest event loop delay that is logged as a warning. It is comparable to an election timeout."""
 
 _LAG = metrics.histogram(
     "dwd.runtime.loop.lag", "Delay of the event loop in running a scheduled callback", "s", needed_by=Audience.ON_CALL

@@ -15,7 +15,7 @@ grace period. On a TLS listener, handshakes alone can reach the limit. There a g
 addresses with many connections.
 
 A head must be complete within `head_seconds`, counted from the accept, or from its first byte on a reused connection.
-All unfinished heads together hold at most `head_bytes_total`. Beyond that, the connection with the oldest is closed.
+All unfinished heads together hold at most `head_bytes_total`. Beyond that, the oldest head's connection is closed.
 
 Invariant: the totals are sums over the permits that were granted and not yet released.
 """

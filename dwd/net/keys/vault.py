@@ -1,6 +1,6 @@
 """Protects named encryption keys with the transit engine of Vault or OpenBao.
 
-    The cluster keyring encrypts a `VaultKey` in JSON: Vault's credentials and Vault's ciphertext of the named key
+    The cluster keyring encrypts a `VaultKey` in JSON: Vault's credentials and Vault's ciphertext of the named key.
 
 The cluster cannot decrypt such a key without Vault. A process caches it for `cache_seconds` after Vault decrypts it.
 

@@ -7,7 +7,7 @@ A segment is a header page and then batches, up to zeros or the end of the file.
     52 crc32c u32 over bytes 0-51 and the content | 56 content, the user's | zeros up to HEADER_BYTES
 
 The header and the file name are both durable before the first batch is written. So a segment whose header does not
-verify and that holds nothing else was being created during a power loss. One with content is damaged.
+verify and that holds nothing else was being created during a power loss. If it holds more, it is damaged.
 """
 
 from __future__ import annotations

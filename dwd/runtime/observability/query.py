@@ -173,7 +173,7 @@ NOW = Span()
 
 @frozen
 class Series:
-    """One series of a query result, with a value per point in time. None means that nothing was recorded, unlike 0."""
+    """One series of a query result, with a value per point in time. None is not 0: it means nothing was recorded."""
 
     labels: Mapping[str, str]
     values: tuple[float | None, ...]
