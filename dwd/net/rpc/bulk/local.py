@@ -1,4 +1,4 @@
-"""Streams between the processes of one node, on Unix sockets. They need neither TLS nor a ticket."""
+"""Opens streams between the processes of one node over Unix sockets, which need neither TLS nor authentication."""
 
 from __future__ import annotations
 
