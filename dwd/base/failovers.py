@@ -35,7 +35,7 @@ class Risk:
     operations: int = 0
     bytes: int = 0
     rpo_ms: int = 0
-    """The time span of these writes.
+    """The time span of the unreplicated writes.
 
     It runs from the oldest write until the region was lost, or until the region accepted the last write.
     """

@@ -6,8 +6,8 @@ A dot is a timestamp that no other region can make. So dots order all writes, by
 a version identically in all regions. A vector holds the newest dot of each region, sorted by region. Region number 0
 is reserved: its entry records the key's newest deleted write (`dwd.base.crdt.resolutions.mark_for_deletion`).
 
-Invariant: a new dot exceeds all dots that its region has created or merged. A write thus beats every write it saw, even
-if its region's clock is behind.
+Invariant: a new dot exceeds all dots that its Raft group has created or merged. A write thus beats all writes it saw,
+even if its region's clock is behind.
 Source: Kulkarni et al. 2014, "Logical physical clocks"; Almeida et al. 2014, "Scalable and accurate causality
 tracking".
 """

@@ -55,8 +55,9 @@ def get_validity_period(certificate: x509.Certificate) -> Life:
 def is_renewal_due(certificate: Life, authority: Life, lasting: timedelta, now_ms: int) -> bool:
     """Returns whether to renew a node's certificate now. `lasting` is the configured lifetime.
 
-    A certificate is also renewed if it has more than `lasting` left, for example after the setting was shortened.
-    Renewal is skipped if the CA expires so soon that a new certificate would not outlast the current one.
+    A certificate is renewed once 1/RENEW_AT of `lasting` is left, unless the CA expires so soon that a new certificate
+    would last no longer. It is also renewed if more than `lasting` is left, for example after the setting was
+    shortened.
     """
     left = timedelta(seconds=certificate.seconds_left(now_ms))
     reachable = min(lasting, timedelta(seconds=authority.seconds_left(now_ms)))

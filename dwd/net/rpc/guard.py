@@ -206,7 +206,10 @@ class Guard(grpc.aio.ServerInterceptor):
         return handle_call
 
     async def _admit(self, method: str, context: Context, request: Any) -> Peer:
-        """Authenticates, authorizes and counts a call, or raises DwError. Pair a success with `remove_call`."""
+        """Authenticates, authorizes and counts a call, or raises DwError.
+
+        On success, the caller must call `LiveCalls.remove_call` when the call ends.
+        """
         peer: Peer | None = None
         try:
             if self._bearers is None:

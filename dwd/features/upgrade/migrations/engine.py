@@ -37,7 +37,10 @@ LOOK_SECONDS = 0.5
 SURVEYS_MAX = 5
 ASKED_AT_ONCE = 32
 ROWS_PER_SECOND = 30_000
-"""The default migration rate. Verifying a row counts as a quarter of a row, so it takes a fifth of the total."""
+"""The default migration rate.
+
+The verification pass uses a fifth of this rate, because verifying a row counts as a quarter of migrating it.
+"""
 BATCH_ROWS = 250
 """The initial number of rows per batch, which costs about as much as three small writes.
 

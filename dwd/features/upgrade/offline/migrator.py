@@ -232,7 +232,10 @@ class WorkingCopy:
         self._vfs = vfs
 
     def write(self, migration: Description, way: Way, to_format: int) -> int:
-        """Copies the store, migrates the copy to `to_format` and verifies it. Returns the rows changed in batches."""
+        """Copies the store, migrates the copy to `to_format` and verifies it.
+
+        Returns the number of rows that the batches changed.
+        """
         with _translate_errors(f"applying {migration} to {self._store}"):
             origin = f"{migration.checksum} {to_format} {self._settle()}"
             if not self._has_origin(origin):

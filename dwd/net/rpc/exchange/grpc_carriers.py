@@ -2,7 +2,7 @@
 
 The gRPC method's serializers determine the message type. Without serializers, messages are bytes.
 
-Hazard: gRPC raises CancelledError for a cancellation by the peer too. Only `Task.cancelling` tells the two apart.
+Hazard: gRPC raises CancelledError whether this task or the peer canceled. Only `Task.cancelling` tells which.
 """
 
 from __future__ import annotations
