@@ -68,7 +68,7 @@ class Cluster(Protocol):
         ...
 
     def weakest_goal(self) -> Goal:
-        """Returns the weakest survival goal of any bucket: the largest failure domain that all should survive."""
+        """Returns the largest kind of failure domain whose loss every bucket is meant to survive."""
         ...
 
     async def objections(self, going: Collection[NodeId], *, forced: bool) -> tuple[str, ...]:

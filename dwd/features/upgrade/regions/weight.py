@@ -46,7 +46,8 @@ class Weight:
     def _was_rolled_back(self, claim: Claim) -> bool:
         """Returns whether the claimed upgrade was rolled back.
 
-        The weight is then restored without the job, because later no node may be able to update the load balancers.
+        The traffic weight is then restored without waiting for the coordinating job. After a rollback, there may be no
+        node left that can update the load balancers.
         """
         upgrade = upgrade_of(claim, self._upgrades.read_cached_history(self._meta.view))
         return upgrade is not None and upgrade.phase is Phase.ROLLED_BACK

@@ -203,8 +203,8 @@ def hold_flock(path: Path, how: int) -> Iterator[None]:
 def in_use(environment: Path) -> Iterator[None]:
     """Holds a shared lock on an environment, so that it cannot be removed during the block. Raises OSError.
 
-    If someone holds a conflicting lock, the block runs without one. Otherwise any local user could keep a daemon from
-    starting. This is safe, because that user's lock also prevents removal.
+    Any local user can take a conflicting lock, which must not keep a daemon from starting. The block then runs without
+    its own lock. This is safe, because that user's lock also prevents removal.
     """
     with ExitStack() as held:
         with suppress(BlockingIOError):

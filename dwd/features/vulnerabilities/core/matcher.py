@@ -2,7 +2,8 @@
 
 Invariants:
 * An incomplete scan (one with `doubts`) is never clean or tolerated.
-* An incomplete scan keeps the earlier findings of components that are still there. They do not count as fixed.
+* An incomplete scan keeps the earlier findings of components that are still there. A failed advisory source
+  must not make them look fixed.
 """
 
 from __future__ import annotations
