@@ -14,7 +14,10 @@ METADATA_BYTES_MAX = 4_096
 _CODE_MAX = 100
 _TEXT_MAX = 1_000
 _TEXT_MIN = 200
-"""The length to which an oversized error's message is cut. It fits even if JSON needs 12 bytes per character."""
+"""The number of characters to which an oversized error's message is cut.
+
+A message of this length always fits, even if JSON escapes each character to 12 bytes.
+"""
 
 
 def encode(error: DwError) -> bytes:

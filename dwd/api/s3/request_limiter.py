@@ -1,14 +1,14 @@
 """Limits a listener's concurrent requests, to bound their work and memory.
 
 Each active request holds a concurrency slot. Copies and uploads over SMALL_BYTES use a separate pool of slots, so small
-requests never queue behind them. A request releases its slot early if its client turns out to be slow, or when a large
+requests never queue behind them. A request releases its slot for good if its client proves slow, or when a large
 download starts. From then on, only the store's byte budgets limit the request.
 
 A large upload or download also counts as a *transfer* until it ends. When the limit on transfers or connections is
 reached, the slowest client below the minimum rate is disconnected. If there is no such client, the new request is
 refused.
 
-Invariant: an admitted request never waits for a slot again. It is never disconnected while its client maintains the
+Invariant: an admitted request never waits for a slot again. It is never shed while its client maintains the
 minimum rate.
 """
 

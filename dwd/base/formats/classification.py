@@ -21,7 +21,7 @@ CLASSIFICATION = "classification"
 VERSION = 17
 """The first active version of the control group at which every node enforces classifications."""
 RECORDS_VERSION = 19
-"""The first active version at which a bucket's classification and compliance frameworks survive its deletion.
+"""The first active version at which classifications and compliance frameworks outlive their deleted bucket.
 
 From this version on, regions also merge them entry by entry.
 """
