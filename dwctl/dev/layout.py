@@ -32,8 +32,8 @@ PORTS = range(20_000, 32_000)
 _places = itertools.count(os.getpid() * 97)
 """A counter that gives the next position to try in the port range.
 
-Its start depends on the PID, so that concurrent processes try different ports. It only advances, so that successive
-calls do too.
+Its start depends on the PID, and it only advances. Concurrent processes and successive calls therefore try different
+ports.
 """
 
 

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 LOOK_SECONDS = 0.5
 ASK_SECONDS = 2.0
 OUTPUT_BYTES_MAX = 64 * 1024
-"""The maximum amount of a script's output that is sent to the cluster.
+"""The maximum number of bytes of a script's output that are sent to the cluster.
 
 The cluster redacts secrets, and stores much less than this. The limit is high so that no secret in the stored part is
 cut in two before it is redacted.

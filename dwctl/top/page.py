@@ -23,7 +23,7 @@ AIRY_LINES = 36
 """The minimum screen height at which a blank line is added above each panel."""
 FIGURE_CHARS = 16
 TURNS = {"nodes": 5, "shards": 2, "jobs": 2, "alerts": 2}
-"""Each panel's weight when screen rows are shared out. Panels take turns, and get this many rows (default: one)."""
+"""The number of screen rows that each panel gets per round when the panels share out the screen. The default is one."""
 HINTS = (
     ("q", "quit"),
     ("?", "keys"),
