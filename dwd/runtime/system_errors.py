@@ -5,7 +5,7 @@
     READ_ONLY  EROFS                                    StorageFailed with errno EROFS
     MEDIUM     all others                               StorageFailed: the storage medium has failed
 
-A shortage is not a disk fault, and the operation had no effect, so the caller may retry. A failed sync is the exception.
+A shortage is not a disk fault. The operation had no effect, so the caller may retry. A failed sync is the exception.
 It leaves the device's contents unknown, so it becomes `StorageFailed` whatever the errno.
 
 Hazard: SQLite says only that it could not open a file, not why. `find_descriptor_shortage` then checks whether

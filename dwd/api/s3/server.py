@@ -104,10 +104,7 @@ class S3Server:
         self._unwatch = telemetry.IN_FLIGHT.watch(lambda: self.active)
         self._main_server = main_server
         self.keeps_connections = True
-        """Whether to keep connections alive.
-
-        While it is false, each response closes its connection, so that the client reconnects to another process.
-        """
+        """If false, each response closes its connection, so that the client reconnects to another process."""
         self.admission: Callable[[], Admission] = lambda: Admission.OPEN
         """Returns whether the node is open for requests, failed over or stopping."""
         self.health = Health()

@@ -53,10 +53,7 @@ FLOOD_SHARE, FLOOD_KEPT_SHARE = 0.75, 0.05
 FLOOD_SECONDS = 1.0
 """The time without a rejection after which a connection flood counts as over."""
 FLOOD_WAIT_SECONDS = 4.0
-"""How long a TLS client may wait during a flood.
-
-Its connection is then closed, so that no handshake is spent on a client that has already given up.
-"""
+"""How long a TLS client may wait in a flood before it is dropped. This avoids handshakes with clients that gave up."""
 FLOOD_OPEN_MIN = 256
 """The fewest open connections at which a full backlog counts as a flood, rather than as a passing burst."""
 PAUSE_SECONDS = 0.2
