@@ -5,10 +5,10 @@ finishes.
 
 Every step can be repeated, so a deletion that was interrupted is completed, or undone, by the next one. Each
 deletion has its own epoch, so steps of an older one that come late change nothing. A bucket that plainly holds objects
-is refused before anything is closed.
+is refused before any shard is sealed.
 
 Other packages take part through hooks, whether a client, the worker or another region deletes the bucket.
-* `checks` run as a precheck, and again once the bucket is DELETING. Other work can register in the control group, and
+* `checks` run early too, but decide only once the bucket is DELETING. Other work can register in the control group, and
   then wait while its bucket is DELETING. Either the checks see that work, or it finds that the deletion has ended.
 * `finalizers` run once the bucket is sealed and empty. An error of either kind of hook undoes the deletion.
 """

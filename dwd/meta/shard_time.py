@@ -13,7 +13,7 @@ from dwd.meta.core.shard.commands import TrimTombstones
 from dwd.runtime.concurrency import map_concurrent
 
 PROVEN_SHARE = 0.75
-"""The fraction of the grace period for orphaned blocks that must have passed according to a shard's Raft log.
+"""The fraction of the grace period for orphaned blocks that must have passed, by a shard's Raft log timestamps.
 
 By then, the shard can no longer accept the block: it refuses blocks older than half of the period. The margin above one
 half allows for the writers' clock skew.

@@ -53,7 +53,7 @@ from dwd.meta.versioned_cache import VersionedCache
 A = TypeVar("A")
 
 WATCHED = frozenset(Part) - {Part.JOBS, Part.EVENTS, Part.OUTLOOK}
-"""The parts of the control group that `watch` covers by default. It omits jobs, which change every second."""
+"""The parts of the control group that `watch` covers by default. Jobs are omitted because they change every second."""
 
 
 class ControlView:
@@ -169,7 +169,10 @@ class ControlView:
         return self._read(lambda reader: accounts.find(reader, AccountKind.BUCKET, name, identity)).notes
 
     def has_bucket_state(self, name: str, identity: int) -> bool:
-        """Returns whether this region has replication state for the bucket, even a deleted or name-conflicted one."""
+        """Returns whether this region has replication state for the bucket.
+
+        The state can exist even if the bucket was deleted, or another bucket has its name.
+        """
         return bool(self.replicated_bucket_state(name, identity).seen)
 
     def bucket_undeleted_at(self, name: str, identity: int) -> int:

@@ -37,7 +37,7 @@ from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 GIVE_BACK_SECONDS = 2.0
 HOLD_SECONDS = 5.0
-"""How long a new runner waits for shards to block the previous runner."""
+"""How long a new runner waits for shards to start refusing the previous runner's commands."""
 ADMISSION_SECONDS = 2.0
 DECLINED_SECONDS = (TURNS_MAX + 2) * TURN_SECONDS
 """The extra delay before a node requests a job that it declined earlier. Every other node gets its turn first."""
@@ -119,7 +119,7 @@ class JobRunner:
         self.admission: Callable[[str], Awaitable[str]] = _always_admit
         """A hook that returns why a job of the given kind cannot start yet, or an empty string if it can."""
         self.missing_right: Callable[[JobRow], Awaitable[str]] = _always_admit
-        """A hook that returns a permission that the job's creator has lost, if any. The job then stops at any step."""
+        """A hook that returns a permission that the job's creator has lost, if any. That stops the job at any step."""
         self.is_unfit: Callable[[str, Mapping[str, str]], Awaitable[bool]] | None = None
         """A hook that takes a job's kind and arguments, and returns whether this node lacks a resource for the job."""
         self._declined: set[JobId] = set()
@@ -302,7 +302,7 @@ class JobRunner:
         await self._finish_job(job, final_state, failure)
 
     async def _decline_if_unfit(self, job: LeasedJob) -> bool:
-        """Returns whether this node declines a job that it cannot run. It declines once, and next time lets it fail."""
+        """Returns whether to decline a job that this node cannot run. Only once, so that it fails if no node can."""
         if self.is_unfit is None or job.id in self._declined:
             return False
         with contextlib.suppress(DwError):  # the step meets that error too

@@ -2,7 +2,7 @@
 
 If no shard process is available, the daemon applies the entries itself.
 
-The daemon takes the database back to install a snapshot, split or rewrite it. The next batch delegates it again.
+The daemon takes the database back for a snapshot install, a split or a rewrite. The next batch delegates it again.
 
 Invariants:
 * the database has one writer: this process opens it only after the other has closed it or has exited;

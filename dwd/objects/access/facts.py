@@ -52,7 +52,7 @@ NO_FACTS = RequestFacts()
 """The empty request attributes that the cluster's internal requests use."""
 
 Said = Mapping[str, tuple[str, ...]]
-"""Explicit values for lowercase condition keys, which cannot be computed from the request line or headers."""
+"""Maps lowercase condition keys to extra values that do not come from the request line or headers."""
 NOTHING_SAID: Said = MappingProxyType({})
 NOT_CREATING: Said = MappingProxyType({"s3:objectcreationoperation": ("false",)})
 """Marks a request as not creating an object yet, because it only starts a multipart upload or adds a part."""

@@ -57,7 +57,7 @@ _PACKED_TYPES = (
     "application/x-brotli",
 )
 _UNCOMPRESSED_TYPES = ("image/svg", "image/bmp", "image/x-ms-bmp", "audio/wav", "audio/x-wav", "image/tiff")
-"""The content types that are not compressed, although they start with a prefix in _PACKED_TYPES."""
+"""The content types whose data is not already compressed, although they start with a prefix in _PACKED_TYPES."""
 
 
 def is_already_compressed(content_type: str, content_encoding: str) -> bool:

@@ -90,7 +90,7 @@ def _to_message(incident: Incident) -> pb.IncidentInfo:
 
 
 def _list_subjects(alerts: Sequence[Alert]) -> tuple[str, ...]:
-    """Returns the names under which the event history files the alerts and the resources that they concern.
+    """Returns the subject names that the event history uses for the alerts and their resources.
 
     For a pending alert, only the names of its resources are returned.
     """
