@@ -321,7 +321,10 @@ class Timeline:
         self._returned = False
 
     def resume(self, last: float, ahead: float) -> None:
-        """Continues the timeline of an earlier process, given its last sample time and its lead over the clock."""
+        """Continues the timeline of an earlier process.
+
+        `last` is the time of its last sample, and `ahead` is how many seconds that time was ahead of the wall clock.
+        """
         wall = self._clock.unix_ms() / 1000
         self.ahead = max(ahead, last - wall)
         self._monotonic, self._now = self._clock.monotonic(), wall + self.ahead

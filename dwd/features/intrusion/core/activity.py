@@ -158,7 +158,7 @@ class Overwrites:
                 self._counted.popitem(last=False)
 
     def record_write(self, who: str, bucket: str, key: str, sample: bytes) -> int:
-        """Checks whether a write replaces an object that the account has read with data that looks encrypted.
+        """Checks whether the account overwrites an object that it has read, and the new data looks encrypted.
 
         If so, returns ONE_IN, the number of objects that each tracked object stands for. Otherwise returns 0. An object
         that is overwritten repeatedly counts only once.

@@ -27,7 +27,7 @@ class Sample:
     nodes: tuple[str, ...] = ()
     buckets: tuple[str, ...] = ()
     late_seconds: int = 0
-    """The number of seconds by which the sample is backdated, because the state could not be known sooner."""
+    """The number of earlier seconds that the sample also covers, because the state could not be known then."""
 
 
 @dataclass(slots=True)
