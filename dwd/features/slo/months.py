@@ -87,7 +87,8 @@ class MonthlyReports:
 
 
 class ReportWorker:
-    """The worker that stores each month's report and passes it to `send`. Only the control group leader does this.
+    """The worker "slo.report", which stores each month's report and passes it to `send`. Only the control group leader
+    does this.
 
     A report is stored first, then sent, and then marked as sent. It can therefore be sent twice, so `send` must ignore
     an edition that it has already received.

@@ -54,7 +54,10 @@ _FIGURES: dict[Gauge, Callable[[BudgetStatus], float | None]] = {
 
 
 class BudgetWatch:
-    """The worker that recomputes the error budgets. Each run tells the callback `hold` whether to pause rebalancing."""
+    """The worker "slo.budgets", which recomputes the error budgets.
+
+    Each run tells the callback `hold` whether to pause rebalancing.
+    """
 
     name = "slo.budgets"
     idle_seconds = 5.0

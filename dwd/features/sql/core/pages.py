@@ -1,7 +1,7 @@
-"""Encodes rows of system tables as pages, in which they are sent to a query worker. A page stores each column as text,
-which SQLite and Arrow can process in C.
+"""Encodes rows of system tables as columnar pages for query workers. Columns are stored as text, which SQLite and Arrow
+can process in C. FD, FE and FF below are single bytes, in hexadecimal.
 
-    page:    u32 rows | for each column: u32 length | cells, parted by FF           numbers are big-endian
+    page:    u32 rows | for each column: u32 length | cells, separated by FF        numbers are big-endian
     cell:    FE for NULL; else the value as UTF-8
     values:  a time is its Unix milliseconds; a boolean is 0 or 1; a list has FD before each item;
              a map is the list of its keys and values in turn
