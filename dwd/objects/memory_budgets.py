@@ -29,8 +29,9 @@ HELD_BYTES_MAX = 96 * MIB
 NARROW_BYTES = 128 * KIB
 """The bytes that a download may fetch without reserving memory. Slow clients therefore cost little and block nobody."""
 SPARE_SHARE = 8
-"""The divisor for a download's minimum share. A download may use an eighth of the free budget, however many others
-there are.
+"""The divisor for a download's minimum share of memory.
+
+A download may always use an eighth of the free budget, however many other downloads there are.
 """
 WAIT_SECONDS_MAX = 0.1
 """The longest wait for memory. After that, a download fetches only NARROW_BYTES."""

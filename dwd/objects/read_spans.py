@@ -24,7 +24,9 @@ from dwd.runtime.request_window import RequestWindow
 from dwd.runtime.tasks import Tasks
 
 SLOW_CROWD = 8
-"""The number of slow downloads from which new downloads start with small fetches, until their clients prove fast."""
+"""The threshold of active slow downloads. Once it is reached, a new download uses small fetches until its client proves
+fast.
+"""
 TIERED_BYTES = MIB
 """The span size for paced reads from a remote tier if memory allows. Each span costs a billed request."""
 REMOTE_KEPT_BYTES = 512 * KIB

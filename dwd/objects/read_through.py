@@ -1,8 +1,8 @@
 """Serves requests for a version that only another region has. This is called read-through.
 
 Normally, other regions are asked only after a local miss, and only if the bucket enables read-through. While the bucket
-is first being copied to this region, they are always asked. An old version may have arrived before the delete marker
-that hides it.
+is first being copied to this region, they are always asked. That is because an old version may have arrived before the
+delete marker that hides it.
 """
 
 from __future__ import annotations

@@ -3,12 +3,12 @@
 Time spent waiting for the body is added to the deadline. If there is no memory to go on filling a block,
 it is written at once as a short block. So slow uploads cannot block each other, and need no temporary files.
 
-Invariants: at most WRITES_AHEAD blocks are in flight while one is being filled, whatever the object's size.
-A block is read only once the previous write has started, so a request that waits for the write budget holds one block.
-While other writes keep the devices busy, it is read only once the previous write has ended.
-A failed upload leaks nothing. Staged blocks, which are already recorded in the shard, are freed through metadata.
-The other blocks are discarded here. If this node dies before it can discard them, they are later collected by
-the devices' orphan sweep.
+Invariants:
+* At most WRITES_AHEAD blocks are in flight while another is being filled, whatever the object's size.
+* The next block is read only after the previous write starts, so an upload waiting for write budget holds one block.
+* While other writes keep the devices busy, the next block is read only after the previous write ends.
+* A failed upload leaks nothing. Staged blocks, which are already recorded in the shard, are freed through metadata.
+  The other blocks are discarded here or, if this node dies first, by the devices' orphan sweep.
 """
 
 from __future__ import annotations
@@ -70,19 +70,18 @@ _STORED = metrics.counter(
 
 @dataclass(slots=True, kw_only=True)
 class Stored:
-    """The result of storing a body. `inline` holds a small body's data. Otherwise, `staged` is the id of the block list
-    already recorded in the shard (or 0), and `blocks` holds the remaining blocks.
-    """
+    """The result of storing a body. A small body is in `inline`, and any other body is in blocks."""
 
     size: int = 0
     etag: str = ""
     inline: Buffer | None = None
     staged: int = 0
+    """The id of the block list that is already recorded in the shard, or 0. `blocks` holds the remaining blocks."""
     staged_blocks: int = 0
     blocks: list[StoredBlock] = field(default_factory=list)
     member: BundleMember | None = None
     bundle_key: str = ""
-    """The object key that a shared block records as its owner. `PutObject` uses it with `member` to locate the data."""
+    """If small objects share the block: the object key in the block's `Owner`. `member` is this object's byte range."""
 
 
 @frozen(kw_only=False)
@@ -277,7 +276,7 @@ class Upload:
         return written.stored
 
     def _may_share(self, batcher: PutBatcher) -> bool:
-        """Returns whether the body is one small block of the standard class, and every node can read bundles."""
+        """Returns whether the body may share a block with other small objects. Every node must support that format."""
         return (
             self._single
             and self.stored.size <= batcher.object_bytes_max
@@ -353,7 +352,7 @@ class Upload:
             raise
 
     async def commit(self, proposing: Callable[[], Awaitable[Receipt]]) -> Receipt:
-        """Commits like `commit_or_discard`. If the shared block is closed, retries with the body in its own block."""
+        """Like `commit_or_discard`, but retries in a separate block if the shared block accepts no more objects."""
         bundled, member = self._bundled, self.stored.member
         try:
             return await self.commit_or_discard(proposing())

@@ -14,7 +14,7 @@ UNCOUNTED_BYTES = 256 * KIB
 """The bytes that each upload may buffer without reserving memory."""
 PARTIAL_BYTES_MAX = 256 * MIB
 MEMORY_SHARE = 64
-"""The divisor of the machine's memory that limits a process's default budget for partial blocks."""
+"""By default, a process's partial blocks may use at most the machine's memory divided by this number."""
 SMALL_UPLOAD_BYTES = MIB
 """The maximum size of a small upload. Small uploads do not queue behind larger ones."""
 SMALL_WRITES_BYTES_MAX = 4 * MIB

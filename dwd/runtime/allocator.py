@@ -37,7 +37,7 @@ HOLES_BYTES_MAX = 32 * MIB
 """The limit on free memory inside the heaps. Above it, the heaps are trimmed."""
 POOL_BYTES_MAX = 192 * MIB
 POOL_MEMORY_SHARE = 64
-"""The divisor of the machine's memory that gives the buffer pool's size, which is at most POOL_BYTES_MAX.
+"""The buffer pool's size is the machine's memory divided by this number, and at most POOL_BYTES_MAX.
 
 While large buffers are in demand, the pool size replaces both the trim threshold and HOLES_BYTES_MAX.
 """

@@ -25,7 +25,7 @@ WAITING_MAX = 4_096
 LEND_SECONDS = 2.0
 """How long a holder may stall before others may use the bytes that it reserved."""
 LATE_SECONDS = 0.02
-"""The delay between a grant and its waiter resuming at which the event loop counts as overloaded."""
+"""The threshold for event loop overload: how long a waiter may take to resume after its bytes are granted."""
 
 
 class Lease:

@@ -199,7 +199,7 @@ class _TreeBuilder:
 def as_utf8(data: bytes) -> bytes:
     """Returns the document in UTF-8, without a byte order mark. Raises ValueError, LookupError.
 
-    .NET may declare UTF-16 for a document that is not encoded that way. Such a document is read as UTF-8.
+    .NET may declare UTF-16 for a document with one-byte code units. Such a document is read as UTF-8.
     """
     for starts, encoding in _WIDE_STARTS:
         if data.startswith(starts):

@@ -1,18 +1,18 @@
-"""Stores the object versions of versioned buckets. Requires shard version 5.
+"""Stores the object versions of versioned buckets. Requires shard schema version 5.
 
     versions   every version of a key, newest first, delete markers among them
     objects    a copy of each key's latest version, unless it is a marker; listings and plain reads use only this table
-    displaced  writes that lost against those of another region, in rows like those of `versions`; from version 12 on
+    displaced  writes that lost to another region's writes, with the columns of `versions` (from schema version 12)
     drafts     uncommitted writes to strongly consistent buckets, with the same columns
 
 A bucket that was never versioned has rows only in `objects`. The first change of a key after versioning is enabled
 preserves the existing object as the "null" version (`preserve_null_version`).
 
 Invariants:
-* a key that has rows in `versions` has one in `objects` exactly when the newest of them is no marker, and both say the
-  same; bytes belong to the row in `versions`, and are released with it;
-* a writer that still sees the bucket as unversioned is refused once it has rows in `versions`: such a write would
-  release a version's data. The shard may not know of the change yet, so writing the first row sets this fence.
+* if a key has rows in `versions`, `objects` holds a copy of the newest row, or nothing if that is a delete marker;
+* the object's data belongs to the row in `versions`, and is released with that row;
+* once a bucket has rows in `versions`, writers that still see it as unversioned are refused, because they would release
+  a version's data. Writing the first row starts these refusals, as the shard may not yet know that versioning is on.
 
 Source: AWS, "How S3 Versioning works".
 """
@@ -124,7 +124,7 @@ def table_of(name: int) -> LiteralString:
 
 
 def supports_versioning(reader: Reader) -> bool:
-    """Returns whether the shard's active version supports object versioning."""
+    """Returns whether the shard's active schema supports object versioning."""
     return has_version(reader, VERSION)
 
 

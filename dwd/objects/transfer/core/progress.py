@@ -73,7 +73,7 @@ class SweepProgress:
     deleted: int = 0
     trouble_count: int = 0
     refused: int = 0
-    """The number of failures for which no copy was attempted.
+    """The number of failures that were detected before any copying began.
 
     These occur only when versions are imported, and are not counted in `changed`.
     """
