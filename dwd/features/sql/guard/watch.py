@@ -35,7 +35,7 @@ _PATTERN_END = re.compile(r"""\w*+%['"]""")
 _REQUEST = re.compile(r"(?:https?:)?/[^\s?]*+\?")
 """Matches the start of a URL with a query string.
 
-Such operands are not reported, because a query that compares a column with one is searching a log for attacks.
+Such operands are not reported, because a query that compares a column with such a URL is searching a log for attacks.
 """
 _PLAIN = re.compile(r"[\w./:@-]*+")
 

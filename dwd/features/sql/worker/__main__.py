@@ -1,5 +1,6 @@
-"""The entry point of the template process, which forks the query workers. The daemon starts it with `python -m
-dwd.features.sql.worker VERSION DESCRIPTOR DIRECTORY LOW_PRIORITY`.
+"""The entry point of the template process, which forks the query workers.
+
+The daemon starts it with `python -m dwd.features.sql.worker VERSION DESCRIPTOR DIRECTORY LOW_PRIORITY`.
 
 Hazard: a daemon of any release may start this file after an upgrade. The first argument must therefore never change.
 """

@@ -76,7 +76,7 @@ def bind_csv(source: Source) -> None:
 
 
 def _group_files(source: Source) -> list[_Group]:
-    """Groups the files by layout. If all sampled files share one layout, the other files are not examined."""
+    """Groups the files by layout. Examines a sample first, and then all files unless the sample has a single layout."""
     groups: dict[Layout, _Group] = {}
     heads: dict[File, Head | None] = {}
     for files in (source.sample(when_pruned=PRUNED_SAMPLE_FILES), source.files):

@@ -81,7 +81,7 @@ class Shape:
 
     @property
     def kind(self) -> type | None:
-        """The Python class that all sampled values share. It is None if there is none, and the values stay JSON."""
+        """The Python class that all sampled values share, or None if the values stay JSON."""
         kinds = self._kinds - {Integer} if Fraction in self._kinds else self._kinds
         return next(iter(kinds)) if len(kinds) == 1 else None
 

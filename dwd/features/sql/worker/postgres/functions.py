@@ -1,4 +1,4 @@
-"""Implements the PostgreSQL functions that clients call as DuckDB macros. Only those that a query names are created.
+"""Defines DuckDB macros for the PostgreSQL functions that clients call. Only those that a query names are created.
 
 Macros look up catalog data in DuckDB variables, which are bound as values. They avoid subqueries, whose columns could
 shadow the column names in a macro's arguments.

@@ -141,7 +141,7 @@ def may_repeat(node: Node) -> bool:
 
 
 def _round_groups(context: Context, query: Node, sorted_by: list[Node]) -> None:
-    """Rounds each GROUP BY key and each repetition of it in the query, so that DuckDB still sees them as equal."""
+    """Rounds each GROUP BY key wherever it occurs in the query, so that DuckDB still recognizes the occurrences."""
     keys = group_keys(query)
     if not any(is_numeric(context, key) for key in keys):
         return
