@@ -3,7 +3,7 @@ ranges of a block, with one block of read-ahead.
 
 Invariants: a reader holds at most two spans, each at most a block. Only a fast remote tier is read further ahead. A
 node's readers share one memory budget (`dwd.objects.memory_budgets`), so spans shrink as readers are added. Without
-memory, a reader soon falls back to one small span at a time. A reader that waits for a hung device lends out its memory.
+memory, a reader soon falls back to one small span at a time. A reader waiting for a hung device lends out its memory.
 
 Only single steps have deadlines, so slow clients can read large objects. Transient failures are retried, because a
 partly sent response cannot be withdrawn. Only the first block fails at once if its nodes are known to be down. An

@@ -25,7 +25,7 @@ It is shorter than client timeouts. Client retries cover the rest of the minute 
 """
 LOOK_SECONDS = 0.05
 GATE_SECONDS = 0.25
-"""The delay before a write is retried on a shard that still rejects writes after the region has reopened."""
+"""The delay between write attempts on a shard that is still closed after the federation config opened the region."""
 
 
 @frozen(kw_only=False)

@@ -52,9 +52,9 @@ WRITES_AHEAD = 2
 STAGE_EVERY_BLOCKS = 32
 """The most block rows in one command. Earlier blocks are staged: recorded in the shard during the upload."""
 STAGE_SECONDS = 15.0
-"""The age at which written blocks are staged, because a shard rejects old blocks and blocks with a retired layout."""
+"""How soon written blocks are recorded in the shard, which rejects blocks that are old or use a retired layout."""
 PARTIAL_BLOCK_SECONDS = 3_600.0
-"""The age at which a partial block is written, because an upload that stops staging blocks counts as abandoned."""
+"""The longest wait before a partial block is written. Slow uploads must keep staging blocks, or look abandoned."""
 HASH_INLINE_BYTES_MAX = 64 * 1024
 """The most data that is hashed on the event loop. Passing so little to a thread would cost more than hashing it."""
 _PLAIN = metrics.counter(

@@ -65,7 +65,7 @@ class HttpBucket:
         name: str,
         store: FeatureStore | None = None,
     ) -> None:
-        """`store` caches the server's features. Without it, nothing is probed, and only errors reveal missing ones."""
+        """`store` caches probed features. Without it, nothing is probed, and only errors reveal missing features."""
         self.name = name
         self.executor = RequestExecutor(server, credentials, place, name)
         self._clock = server.clock

@@ -333,7 +333,7 @@ class _Reader:
         return {key: child for key, child in node.value.items() if key in known}
 
     def _get(self, fields: Fields, key: str, default: Any) -> Any:
-        """Returns a field's value, or `default` if it is absent. A value of another type is reported as a problem."""
+        """Returns a field's value, or `default` if it is absent. The value must have the type of `default`."""
         if key not in fields:
             return default
         if type(fields[key].value) is type(default):

@@ -33,7 +33,7 @@ from dwd.features.sql.core.frames import (
 )
 
 TEXT_CHARACTERS_MAX = 1500
-"""The maximum length of an error's message, hint and origin. DuckDB quotes whole values in its messages."""
+"""The length to which an error's message, hint and origin are each cut, because DuckDB quotes whole values."""
 JOINED_BYTES_MAX = 16 * KIB
 """A frame up to this size is sent in one call, so that the daemon is woken once."""
 _WHAT = {

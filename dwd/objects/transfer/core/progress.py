@@ -73,7 +73,7 @@ class SweepProgress:
     deleted: int = 0
     trouble_count: int = 0
     refused: int = 0
-    """The number of failures that were detected before any copying began.
+    """The number of versions that were reported as failed without an attempt to copy them.
 
     These occur only when versions are imported, and are not counted in `changed`.
     """
