@@ -69,8 +69,7 @@ class ConfigPaxos:
         believed: str = "",
         deadline: float,
     ) -> FederationConfig:
-        """Applies `amend` to the newest config, gets a majority of regions to accept the result, and returns that
-        result.
+        """Applies `amend` to the newest config, and returns the result once a majority of regions has accepted it.
 
         `amend` may be called several times, even on a config that already contains its change. `without` is the number
         of a permanently lost region, which is not counted as a voter. `believed` is the hash of a list of data regions

@@ -65,9 +65,7 @@ class Held:
         return self.lives and self.dated == one.dated and self.dot > one.dot
 
     def may_have_deleted(self, one: Sighting) -> bool:
-        """Returns whether the region has no entry, but may have deleted the version and garbage-collected its
-        tombstone.
-        """
+        """Returns whether the version has no entry, and its tombstone could have been garbage-collected."""
         return not self.dot and self.horizon > one.dot
 
     def may_follow_deletion_of(self, one: Sighting) -> bool:

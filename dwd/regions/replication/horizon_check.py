@@ -59,7 +59,7 @@ class Doubt:
 
 @frozen
 class DoubtsAnswer:
-    """The reply to `AskAboutDoubts`: the versions that the region may have deleted without still having a tombstone."""
+    """The reply to `AskAboutDoubts`: the versions that the region may have deleted, and whose tombstones are gone."""
 
     slots: tuple[Slot, ...]
 

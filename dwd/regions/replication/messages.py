@@ -51,14 +51,14 @@ class Offered:
     left_out: bool = False
     """Whether replication rules exclude the version for the receiver. It then has no content."""
     without_replacement: bool = False
-    """Whether the receiver must not wait for this conflict resolution's replacement, because it will never arrive.
+    """Whether this resolves a conflict with a replacement version that the receiver will never get.
 
     See `dwd.regions.replication.replacements`.
     """
     replacement_overwritten: bool = False
-    """Whether the receiver may accept a later write in place of a conflict resolution's replacement version.
+    """Whether the receiver may accept any write that supersedes a conflict resolution's replacement version.
 
-    It is set if the replacement was overwritten, and the receiver lacks no conflict record that resulted from that.
+    It is set if the replacement was overwritten, unless that overwrite left a conflict record that the receiver lacks.
     """
 
 

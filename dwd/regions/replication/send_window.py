@@ -44,7 +44,7 @@ BLOCK_TIME_GAIN = 2
 The window therefore grows until its own queue makes a block take this many times longer.
 """
 SLOW_BLOCK_SECONDS = 10.0
-"""The transfer time of a block from which the link counts as slow. More blocks in flight would then only queue."""
+"""The link counts as slow if a block takes at least this long. More blocks in flight would then only queue."""
 TIMED_BYTES_MIN = 2 * MIB
 """The minimum size of a request whose duration is used to estimate the transfer time of a block."""
 STORAGE_SECONDS = 0.1

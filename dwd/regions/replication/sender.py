@@ -59,14 +59,14 @@ DELEGATED_BYTES_MAX = 64 * MIB
 """The maximum number of bytes that this node has in flight on behalf of other nodes."""
 TURN_SECONDS = 30.0
 CONTENDED_TURN_SECONDS = {SendQueue.FEED: 0.0, SendQueue.SMALL: 1.0, SendQueue.LARGE: 5.0}
-"""The length of the time slice (turn) in which a send task may start new work.
+"""The time slice of a send task, per queue, while other buckets are waiting. Otherwise TURN_SECONDS applies.
 
-CONTENDED_TURN_SECONDS replaces TURN_SECONDS while other buckets are waiting.
+A task starts new transfers only during its time slice.
 """
 PAUSED_SECONDS = 2.0
-"""How long after the last call of `work` the running send tasks stop starting new work.
+"""Send tasks start no new transfers once `Sender.work` has not been called for this long.
 
-If an operator has paused the worker, they then also stop sending blocks.
+If an operator has paused the worker, the tasks also stop sending the blocks of running transfers.
 """
 TURNS_MAX = 4
 """The maximum number of buckets sent concurrently, per region and queue."""

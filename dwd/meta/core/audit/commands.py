@@ -56,7 +56,7 @@ class SignRoot:
 
 @frozen
 class TrimTrail:
-    """Deletes a batch of the oldest records, at most up to the last record that the signed Merkle root covers.
+    """Deletes a batch of the oldest records, but none beyond the end of the given signed Merkle root.
 
     The receipt has `more` set if further records remain to be deleted. Fails with InvalidArgument audit.no_such_root.
     """

@@ -228,8 +228,7 @@ class GrpcLinks:
         raise _unreachable_error(region, first_failure)
 
     async def probe_listener(self, address: str) -> str:
-        """Checks that the address leads to this cluster's inter-region listener. Returns the problem, or an empty
-        string.
+        """Returns why the address does not reach this cluster's inter-region listener, or "" if it does.
 
         The TLS handshake proves that the address belongs to this cluster. The error code then identifies the listener:
         no other listener rejects the cluster's own nodes with the codes of `RegionAdmission`.

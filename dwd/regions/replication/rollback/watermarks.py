@@ -168,8 +168,7 @@ class Watermarks:
     async def require_current(self, peer: Region, *, deadline: float) -> None:
         """Raises Unavailable geo.old_disks while this region is recovering from stale disks.
 
-        Recovery ends when the region has removed what its peers had deleted, and has again all that it had
-        acknowledged.
+        Recovery ends when the region has removed what its peers had deleted, and regained all that it had acknowledged.
         """
         await self.require_purged(peer, deadline=deadline)
         self._raise_if_behind(lambda _: True)
