@@ -114,10 +114,10 @@ class Planner:
         await self._add_calls(section, calls)
 
     def _keep_omitted(self, label: str, wanted: Any, current: Any) -> Any:
-        """Copies the current values of the fields that the file omits into `wanted`, unless pruning.
+        """Returns `wanted` with current values for the fields that the file omits, unless pruning.
 
-        Only the fields listed in the model's `removed_by_prune` are copied. Others may manage those fields, such as a
-        bucket's policy.
+        This applies only to the fields in the model's `removed_by_prune`, such as a bucket's policy. They may be
+        managed outside the file.
         """
         keys = () if self._prune else getattr(wanted, "removed_by_prune", ())
         preserved = {

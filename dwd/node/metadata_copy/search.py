@@ -93,10 +93,10 @@ def require_not_behind(
     skips_slow_disks: bool = False,
     lacks_disks_at_ms: int = 0,
 ) -> None:
-    """Checks that data_dir is not older than the metadata copy, because starting would overwrite the newer copy.
+    """Raises SafetyRefused if data_dir is older than the metadata copy, because starting would overwrite that copy.
 
-    Raises SafetyRefused if it is older. If a disk is absent, pass the current time as `lacks_disks_at_ms`. The copy on
-    that disk can then be checked when the disk returns.
+    If a disk is absent, pass the current time as `lacks_disks_at_ms`. If no copy can be checked now, the node's
+    apparent downtime is recorded. A copy written during that period later reveals that data_dir was outdated.
     """
     paths = paths_of(settings)
     ends = {group: log.entries[-1] if log.entries else log.compacted for group, log in logs.items()}

@@ -54,7 +54,7 @@ class Cut:
 
     @property
     def change_key(self) -> object:
-        """A value for detecting changes. If it is equal for two cuts, the later cut has nothing new to write."""
+        """A value for detecting changes. If two captured states have the same value, there is nothing new to write."""
         positions = [(group, status.replica, status.applied) for group, status in self.groups.items()]
         return () if self.superseded else (positions, self.nodes, self.devices, self.node_files)
 

@@ -93,9 +93,7 @@ class WorkerProcess:
         self.replaced = 0
         self._delays = deque([0.0] * 5, maxlen=5)
         self.lag_seconds: float = 0.0
-        """The median response time of the last five heartbeats. The median is used so that a single pause has no
-        effect.
-        """
+        """The median response time of the last five heartbeats. A single pause does not raise a median."""
         self.on_crash: Callable[[int], None] = lambda _: None
         """Called with the number of a worker that has served requests and then exits without being drained."""
 

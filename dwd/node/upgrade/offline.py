@@ -1,7 +1,7 @@
 """Runs offline migrations: forward before the daemon opens its stores, and backward after it has closed them.
 
-The backward run prepares for a rollback. The earlier release does not know a newer migration, so this one must revert
-it.
+The backward run prepares for a rollback. The newer release must revert its migrations, because the earlier release does
+not know them.
 """
 
 from __future__ import annotations

@@ -64,7 +64,7 @@ class ControlQuorum:
     async def is_speaker(self) -> bool:
         """Returns whether this node must notify every channel.
 
-        That is the case if none of the probed nodes that precede it in the fixed node order responds.
+        It must if no probed node that comes earlier in the fixed node order responds.
         """
         voters = self._list_voters()
         order = sorted({self._node, *(row.node for row in self._meta.view.topology().nodes)})

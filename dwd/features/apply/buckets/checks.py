@@ -48,7 +48,8 @@ def check_access(
 ) -> list[str]:
     """Validates the access settings, and returns warnings.
 
-    An entry may combine a public policy or ACL with a public access block. Exports do if the block was set later.
+    An entry may combine a public policy or ACL with a public access block. A bucket has both if the block was set last,
+    and its exported entry must be valid.
     """
     warnings = []
     wanted, is_classic = change.wanted, CLASSIC_BUCKETS.effective_value(context.meta.view.topology())

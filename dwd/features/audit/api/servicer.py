@@ -250,8 +250,8 @@ def anchor_message(name: str, row: AnchorRow) -> pb.AuditAnchor:
 class AuditFilters:
     """Corrects or rejects audit log filters that cannot match anything.
 
-    A value that occurs in a record of the queried period is accepted even if it looks invalid. A failed request
-    may have used any name, and another release may record other actions.
+    An invalid-looking value is accepted unchanged if a record of the queried period contains it. Such records exist
+    because a failed request can use any name, and another release may record other actions.
 
     `operations` are the actions of S3 and REST, like "s3:GetObject".
     """

@@ -25,7 +25,7 @@ PAGE_RECORDS = 1_000
 SEARCH_SECONDS = 2.0
 """After this long, a query returns a partial result and a cursor."""
 WINDOW_RECORDS = 1 << 16
-"""How many records' segments one step of an archive search lists.
+"""The number of records that one step of an archive search covers.
 
 Buckets can only be listed forward, so a backward search must list one such window at a time.
 """

@@ -61,8 +61,8 @@ def choose_channels(
 def repeat_seconds(policy: Policy) -> int:
     """Returns the interval at which an incident's trigger is resent to pagers, even if the policy has no reminders.
 
-    Resending pages somebody only if the vendor has no open incident. That happens if the vendor lost the trigger, or
-    somebody closed the incident too early.
+    A resent trigger notifies a person only if the vendor has no open incident. That happens if the vendor lost the
+    trigger, or somebody closed the incident too early.
     """
     return policy.remind_seconds or BUILT_IN.remind_seconds
 

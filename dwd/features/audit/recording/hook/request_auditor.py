@@ -67,7 +67,7 @@ KEY_USES_MAX = 16_384
 """The most (key, address) pairs remembered as already recorded. At this limit, all pairs are forgotten."""
 IN_VAIN_MAX = 1_000
 STRANGERS_IN_VAIN_MAX = 20
-"""How many requests per period may be refused after their start was already recorded in the audit log.
+"""Limits, per period, the changes that are recorded as begun and then refused. Further changes fail with Busy.
 
 IN_VAIN_MAX applies to each caller, and STRANGERS_IN_VAIN_MAX to all anonymous callers together.
 """

@@ -40,7 +40,7 @@ class AnchorRow:
     years: int = YEARS_MIN
     """The object lock period of the roots on a remote S3 server, in years.
 
-    While `relock_at` is not None, some stored roots may still have an earlier period.
+    While `relock_at` is not None, some stored roots may still have the previous lock period.
     """
     relock_at: Position | None = None
 
