@@ -317,7 +317,7 @@ def _plan_additions(wanted: Desired, members: Mapping[NodeId, Member], seen: Lea
 
 
 def _plan_learner_removal(wanted: Desired, members: Mapping[NodeId, Member]) -> Step | None:
-    """Plans to remove unwanted learners. A learner that should become a witness is also removed, and rejoins later."""
+    """Plans to remove unwanted learners. A learner that should be a witness is removed too, and rejoins as one."""
     roles = wanted.roles()
     unwanted = [
         StepChange(kind=ChangeKind.REMOVE, node=node, replica=member.replica)

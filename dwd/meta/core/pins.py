@@ -6,7 +6,7 @@ never conflict, since operators change the target and the worker alone takes the
 
     raft.members.GROUP = "voter=ID,ID learner=ID witness=ID"      ids of nodes, 16 hex digits
 
-A member whose log is gone is still replaced by a new replica on the same node. A node that left the cluster is not
+A member whose log is gone is still replaced by a replica with a new ID on its node. A node that left the cluster is not
 included. Every other node is a learner of the control group, pinned or not.
 """
 

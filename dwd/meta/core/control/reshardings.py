@@ -1,6 +1,6 @@
 """Tracks the shard splits and merges in progress.
 
-Once a resharding has ended, commands about it do nothing. BeginResharding is the exception.
+Every command except BeginResharding does nothing for a split or merge that has ended.
 
 Invariants: a shard is part of at most one resharding. A group ID is never reused, and its key range is fixed.
 """

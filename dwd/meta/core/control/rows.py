@@ -46,7 +46,7 @@ class NodeStanding(IntEnum):
 class BucketState(IntEnum):
     ACTIVE = 0
     DELETING = 1
-    """The bucket rejects writes while its shards are closed to writes and checked for objects.
+    """The bucket's shards are being closed to writes and checked for objects. The bucket already rejects writes.
 
     It may become ACTIVE again.
     """

@@ -3,7 +3,7 @@
     block_classes   block | class, due
 
 Blocks of the standard class have no row. `due` is 1 while the block still has to be re-encoded for its class. From
-version 11 on, new blocks start as `due` too, because their class may use a remote tier, to which uploads never write.
+version 11 on, new blocks are `due` too: their class may use a remote tier, and uploads never write there directly.
 """
 
 from __future__ import annotations

@@ -332,7 +332,7 @@ class AdvanceBlocks:
 
     No data moves, because that layout assigns the fragments to the devices where they already are.
 
-    It skips rows that have changed or await repair. Receipt.count is the number moved. Fails with Conflict
+    It skips rows that have changed or await repair. Receipt.count is the number updated. Fails with Conflict
     meta.layout_fenced.
     """
 
@@ -583,7 +583,7 @@ class Expired:
 class ExpireVersions:
     """Expires up to EXPIRED_MAX versions. Receipt.count is the number expired.
 
-    A current version is deleted as a client would, so with versioning it gets a delete marker. Noncurrent versions and
+    A current version expires like a client's delete: with versioning, it gets a delete marker. Noncurrent versions and
     lone delete markers are deleted permanently. A version stays if it has changed, is locked, or has fewer newer
     versions than before.
     """

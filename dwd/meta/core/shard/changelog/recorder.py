@@ -7,7 +7,7 @@ that data. The row is trimmed after all images that use the data. So a put costs
 
 Invariants:
 * all code that changes a row of `objects`, `versions` or `displaced` calls `mark_changed`;
-* a hold stops recording after the command that exceeds its size limit, regardless of batching; no write fails for it.
+* a hold is marked broken after the command that exceeds its size limit, regardless of batching. No write fails.
 """
 
 from __future__ import annotations
