@@ -8,7 +8,7 @@ The columns `blocks` of objects, versions and lists hold one of two forms, big-e
 Invariants:
 * each extent is one reference to its block, even if the same block appears twice in a list;
 * offsets count plain bytes, so they stay true when a block is repaired, re-encoded or sent to a remote tier;
-* an extent always covers an encrypted block completely, as its ciphertext is bound to its place in one object.
+* an encrypted block is always referenced whole, because its ciphertext is bound to its place in one object.
 """
 
 from __future__ import annotations

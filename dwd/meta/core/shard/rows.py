@@ -167,7 +167,7 @@ class Usage:
 
 @frozen
 class Room:
-    """The quota that a write must respect: the most that the bucket may hold in this shard, counting all versions."""
+    """A bucket's quota in this shard: the most that it may hold after the write, counting all versions."""
 
     bytes: int
     objects: int

@@ -180,7 +180,7 @@ class MergeRemote:
     register: Register
     source: RegionId
     vouched: Stamp
-    """The latest time at which the source region knew the version to exist.
+    """The latest time at which the source region had reason to believe that the version existed.
 
     An unknown version is refused as possibly deleted if this region has already collected newer tombstones.
     """

@@ -84,7 +84,7 @@ class ConflictDecision:
     suffix: str
     loser_region: RegionId
     current_region: RegionId
-    """The region that wrote the winning version. It is 0 if the key was deleted and its tombstone is gone."""
+    """The region that wrote the key's current version or deletion. It is 0 for a deletion whose tombstone is gone."""
 
 
 @frozen

@@ -25,7 +25,7 @@ from dwd.meta.core.shard.versions import Version
 from dwd.meta.core.tx import At, Reader, has_version
 
 SUCCESSORS_MAX = 64
-"""The search limit for checking whether a write was superseded: how many later conflict records of its key are read."""
+"""The most later conflict records of a key that are read to check whether a write was superseded."""
 _LATER = (
     f"SELECT {entries.COLUMNS} FROM entries"
     " WHERE bucket = ? AND leaf = ? AND key = ? AND slot > ? ORDER BY slot LIMIT ?"

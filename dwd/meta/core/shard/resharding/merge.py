@@ -100,7 +100,7 @@ def merge_right_parent(tx: Tx, bounds: Bounds, cut: bytes, at: At) -> LogIndex:
 
     `at` must be later than both parents' last log entries.
 
-    Returns the child's first log index. It is higher than `at.index`, because inline data uses log indexes as IDs, and
+    Returns the child's first log index. It may exceed `at.index`, because inline data uses log indexes as IDs, and
     the right parent's inline data gets new IDs.
     """
     index = _renumber_inline(tx, at.index)

@@ -1,7 +1,7 @@
 """The commands and the query for restoring versions from a backup.
 
-A restore job first opens a change tracker (OpenVigil), which records what clients change meanwhile. The commands that
-restore data fail without that tracker. CloseVigil and InspectVersions do not need it.
+A restore job first opens a change tracker (OpenVigil), which records what clients change meanwhile. After that, all but
+CloseVigil and InspectVersions need the tracker.
 """
 
 from __future__ import annotations
