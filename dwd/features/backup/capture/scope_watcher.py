@@ -78,10 +78,9 @@ class ScopeWatcher:
             self._rows, self._deleted = {bucket.name: {bucket.created: row} for bucket, row in known if row}, 0
 
     def named_key(self, name: str) -> NamedKeyRow | None:
-        """Returns the named encryption key, always marked as enabled, so that objects under a disabled key are backed
-        up too.
+        """Returns the named encryption key, always marked as enabled.
 
-        The saved control state records the key's real status.
+        Objects under a disabled key are thus backed up too. The saved control state records the key's real status.
         """
         row = self._dr.meta.view.named_key(name)
         return row and replace(row, standing=Standing.ENABLED)

@@ -2,7 +2,7 @@
 
 Invariants:
 * the newest backup is kept with its archive, because the next run builds on both;
-* rules count only periods that have a backup, so a pause in backups does not make old backups expire.
+* rules count only periods that have a backup, so a pause in backups expires none of the backups that they keep.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from dwd.base.units import DAY_MS
 class Retention:
     """The rules that decide which backups to keep. If every count is 0, all backups are kept.
 
-    `last` keeps that many of the newest backups. `daily`, `weekly`, `monthly` and `yearly` keep the newest backup in
+    `last` keeps that many of the newest backups. `daily`, `weekly`, `monthly` and `yearly` keep the newest backup of each of
     that many periods. Only periods that have a backup count, and days begin at midnight in `zone`.
 
     Every moment of the last `point_in_time_days` days also stays restorable.

@@ -3,7 +3,7 @@
 locks/NUMBER   an encrypted file with the path of the configuration that is locked with the backup
 
 Invariants:
-* `locks/NUMBER` exists while any of the backup's files may be locked, and no prune removes the backup meanwhile;
+* `locks/NUMBER` exists while any of the backup's files may be under legal hold; no prune removes the backup then;
 * the jobs of one repository work one after the other, because backups share files.
 """
 

@@ -197,7 +197,8 @@ class PruneKind:
     ) -> None:
         """Writes the removal markers.
 
-        If the target is full, deletes the file that reserves space and the unused files to make room.
+        If the target is full, first deletes the file that reserves space. If the markers still do not fit, deletes
+        files before writing them.
         """
         dr, name = self._dr, job.arguments["repo"]
         await repository.check_owner(dr.cluster)

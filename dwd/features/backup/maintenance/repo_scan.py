@@ -263,9 +263,7 @@ class RepoScan:
             self._walked.add(base.number)
 
     async def _mark_rest(self, bases: Sequence[Manifest]) -> None:
-        """Marks an archive's remaining files as needed: control state snapshots, and segments that overlap or follow a
-        gap.
-        """
+        """Marks as needed the control state snapshots, and the segments that overlap others or follow a gap."""
         oldest = bases[0]
         archive, seen = (oldest.policy, oldest.hold), oldest.cut
         starts = {shard_folder(*archive, head.shard): head.position for base in bases[::-1] for head in base.positions}

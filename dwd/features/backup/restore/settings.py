@@ -1,7 +1,7 @@
 """Generates the commands that restore the saved control state, adapted to this cluster.
 
 Invariants:
-* whatever existed before the job is unchanged, except that `accounts` also overwrites cluster settings;
+* whatever existed before the job is unchanged, except that restoring accounts also overwrites cluster settings;
 * a bucket is made with its own settings and frameworks, before any of its objects can be read;
 * nothing that reaches other servers, or deletes by itself, comes back unless `connect` was asked for.
 """

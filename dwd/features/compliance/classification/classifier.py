@@ -90,7 +90,7 @@ class Classifier:
         return (deleted if self._has_records() else {}) | dict(await run_in_steps(collect(existing, 16)))
 
     async def read_cluster_rules(self) -> Classification:
-        """Returns the cluster-wide retentions and holds, which a bucket inherits when it gains their class."""
+        """Returns the cluster-wide retentions and holds. A bucket inherits those of each data class that it gains."""
         return changes.merge_cluster_rules(
             (await self._read_stored(ALL_BUCKETS)).value, (await self.read_classifications()).values()
         )

@@ -38,9 +38,9 @@ STALE_SECONDS = 900
 """The age at which a lock file counts as abandoned by its writer. Ages are measured by the server's clock."""
 CLEANUP_SECONDS = 5.0
 CALL_SECONDS = STALE_SECONDS - 300.0
-"""The timeout for a request that transfers no bytes.
+"""How long a request may go without transferring any bytes.
 
-It makes a stalled writer give up well before other writers treat its lock file as abandoned.
+A stalled writer thus gives up well before other writers treat its lock file as abandoned.
 """
 CHUNK_BYTES = 256 * KIB
 _NOT_UNDERSTOOD = frozenset({"remote.malformed_answer", "remote.cut_off", "remote.too_long"})
