@@ -123,7 +123,8 @@ def outdated_error(paths: Paths, device: Path) -> SafetyRefused:
 def _find_usable(settings: Settings, files: Files, seconds: float) -> dict[Path, Manifest]:
     """Returns the manifests that can be restored, newest first.
 
-    A disk may come from another node, so a manifest supersedes only the copies of its own node.
+    A manifest marked `superseded` is skipped, as are all older ones from the same node. Manifests on disks that came
+    from other nodes are unaffected.
     """
     manifests, _ = find_manifests(settings, files, seconds)
     usable, superseded = {}, set[NodeId]()

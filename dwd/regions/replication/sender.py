@@ -77,7 +77,7 @@ QUIET_FAILURES = 5
 A few failures are normal until a new bucket has reached the other regions.
 """
 COUNT_SECONDS = 30.0
-"""The longest that a newly fenced region stops sending while it counts its unreplicated changes."""
+"""How long a region may pause replication after being fenced, to count its unreplicated changes."""
 
 _log = structlog.get_logger("dwd.geo")
 
@@ -270,7 +270,7 @@ class Sender:
         return command is not None
 
     def _pending_routes(self) -> Iterator[tuple[Route, tuple[Feed, int]]]:
-        """Yields each route that has work, with its feed and its due time in Unix milliseconds."""
+        """Yields each pending route with its cursor state (`Feed`) and its due time in Unix milliseconds."""
         for group, (_, shares) in self._shares.items():
             for bucket, share in shares.items():
                 for feed in share.feeds:

@@ -66,7 +66,10 @@ OWN_ACTIONS = frozenset(
 
 
 class AuditServicer(audit_pb2_grpc.AuditServicer):
-    """Serves the audit log. Streams recheck the caller's role, so that they end when it is revoked."""
+    """Serves the audit log. Streams recheck the caller's role, so that they end when it is revoked.
+
+    An anchor is an external service that attests the log's Merkle roots.
+    """
 
     def __init__(self, context: FeatureContext) -> None:
         self._context, self._retention = context, retention_context(context)

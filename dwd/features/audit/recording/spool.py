@@ -1,10 +1,12 @@
-"""Stores batches on this node's disk until the audit log accepts them. Every method blocks.
+"""Stores batches of audit events on this node's disk until the audit log accepts them. Every method blocks.
 
-    audit/STREAM.NUMBER    u32 CRC-32C of the next three | u8 format = 1 | u32 count | u64 since_ms
-                           | u32 CRC-32C of the rest | the events, as in a chunk            numbers are big-endian
+    audit/STREAM.NUMBER    u32 CRC-32C of the header | u8 format = 1 | u32 count | u64 since_ms
+                           | u32 CRC-32C of the rest | the events, encoded by `join_events`
     audit/running          an empty marker, created when the daemon starts and removed at a clean shutdown
 
-The header has a checksum of its own, so that a damaged file can still say how many events it had.
+STREAM identifies one run of the daemon, and NUMBER a batch of that run. Integers are big-endian.
+
+The header (format, count, since_ms) has its own checksum, so that a damaged file can still say how many events it had.
 """
 
 from __future__ import annotations

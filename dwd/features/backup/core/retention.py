@@ -19,8 +19,8 @@ from dwd.base.units import DAY_MS
 class Retention:
     """The rules that decide which backups to keep. If every count is 0, all backups are kept.
 
-    `last` keeps that many of the newest backups. `daily`, `weekly`, `monthly` and `yearly` keep the newest backup of each of
-    that many periods. Only periods that have a backup count, and days begin at midnight in `zone`.
+    `last` keeps that many of the newest backups. `daily`, `weekly`, `monthly` and `yearly` keep the newest backup of
+    each of that many periods. Only periods that have a backup count, and days begin at midnight in `zone`.
 
     Every moment of the last `point_in_time_days` days also stays restorable.
     """

@@ -80,7 +80,10 @@ def require_class(rules: WriteRules, bucket: str, classes: Classes) -> None:
 
 
 class WriteScreen:
-    """Implements `dwd.objects.screen_port.Screen`. Each process that stores objects has one."""
+    """Checks object writes for a missing data class and for card numbers.
+
+    Implements `dwd.objects.screen_port.Screen`. Each process that stores objects has one instance.
+    """
 
     def __init__(self, *, meta: MetaClient, threads: Executor, tasks: Tasks, clock: Clock, rng: Rng) -> None:
         self._view, self._threads, self._tasks, self._clock, self._rng = meta.view, threads, tasks, clock, rng

@@ -1,8 +1,8 @@
-"""Answers queries about the audit log.
+"""Answers queries about the audit log, whose records are stored in hash-chained batches (chunks).
 
 Invariants:
 * a record is returned only after the hash of its whole chunk has matched the hash in the next row;
-* the end of a selection depends only on the query and the records, so the answers of replicas can be compared.
+* the end of a result page depends only on the query and the records, so the answers of replicas can be compared.
 """
 
 from __future__ import annotations
@@ -27,8 +27,9 @@ SELECTED_MAX = 4_096
 SELECTED_BYTES = 2 * MIB
 """The limits on the records and bytes that one query returns. The record that reaches a limit is the last one."""
 RANGE_MAX = 1 << 24
+"""The most records that one query searches."""
 SPANS_READ_MAX = 256
-"""The most records that one query searches, and the most spans (search index units) that it reads."""
+"""The most spans that one query reads. A span is a run of records that share one entry in the search index."""
 ROOTS_MAX = 1_000
 
 _TARGET = TEXT_FIELDS.index("target")

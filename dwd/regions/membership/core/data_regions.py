@@ -54,7 +54,7 @@ def witness_only_error(witness: Region, known: FederationConfig, told: Federatio
 
 
 def _strong_configs(charter: FederationConfig) -> list[Pact]:
-    """Returns the configs of the strongly consistent buckets, with one fixed state so that comparisons ignore it.
+    """Returns the strongly consistent buckets' configs, with `state` normalized so that it cannot affect comparisons.
 
     These configs decide which regions get a bucket's objects and which get only its keys.
     """

@@ -31,14 +31,17 @@ _WEAK_SIGNATURES = violation(
 
 @frozen
 class CryptoChecks:
-    """The cryptography checks. `signature_v2` is true if this node accepts SigV2 even under a framework."""
+    """The cryptography checks.
+
+    `signature_v2` is true if this node accepts SigV2 even with a compliance framework enabled.
+    """
 
     ages: KeyAges
     cluster: ClusterId
     clock: Clock
     signature_v2: bool
     elsewhere: Callable[[CheckId], CheckFinding | None]
-    """Returns a violation of the check that another node has reported about itself."""
+    """Returns another node's self-reported violation of the given check, if any."""
 
     async def probe_signatures(self, _: Scope) -> CheckFinding | None:
         return _WEAK_SIGNATURES if self.signature_v2 else self.elsewhere(CheckId.ALGORITHMS)

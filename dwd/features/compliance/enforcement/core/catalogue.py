@@ -15,7 +15,7 @@ _ALL = frozenset(Framework)
 
 @frozen(kw_only=False)
 class Entry:
-    """The frameworks that require a check. `promise` is a sentence that says what the check refuses."""
+    """Describes a check: the frameworks that require it, and the guarantee (`promise`) that it enforces."""
 
     frameworks: frozenset[Framework]
     promise: str
