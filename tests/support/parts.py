@@ -1,6 +1,7 @@
 """Splits the selected tests into parts that take about equally long: `pytest -m campaign --part 2/8`.
 
 A part is a run of neighbouring tests, so that they still share their clusters and keep their order.
+A file with a module-scoped fixture stays whole, because its tests may build on each other.
 The parts are cut by the times in `campaign_seconds.json`. `--record-seconds` writes that file for the selected tests,
 with new times for those that passed. Give it the whole campaign, or one of its parts.
 """
@@ -12,7 +13,7 @@ import json
 import re
 from collections import Counter, defaultdict
 from collections.abc import Generator, Iterable, Sequence
-from itertools import accumulate
+from itertools import accumulate, groupby
 from math import ceil
 from pathlib import Path
 from statistics import fmean
@@ -51,6 +52,16 @@ def estimates(tests: Iterable[str]) -> list[int]:
     return [known.get(test) or ceil(fmean(by_file[test.partition("::")[0]] or [UNRECORDED_SECONDS])) for test in tests]
 
 
+def assign_parts(tests: Sequence[str], count: int, root: Path) -> list[int]:
+    """Returns the part of each test. The tests' paths are relative to `root`."""
+    units: list[list[int]] = []
+    for path, pairs in groupby(zip(tests, estimates(tests), strict=True), lambda pair: pair[0].partition("::")[0]):
+        seconds = [took for _, took in pairs]
+        units += [seconds] if 'scope="module"' in (root / path).read_text() else [[took] for took in seconds]
+    numbers = part_numbers([sum(unit) for unit in units], count)
+    return [number for unit, number in zip(units, numbers, strict=True) for _ in unit]
+
+
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--part", type=parse_part, metavar="I/N", help="run only the I-th of N parts of the tests")
     parser.addoption("--record-seconds", action="store_true", help=f"write the times of the tests into {RECORD.name}")
@@ -67,7 +78,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     yield
     config.stash[SELECTED] = [item.nodeid for item in items]
     if part := config.getoption("part"):
-        numbers = part_numbers(estimates(config.stash[SELECTED]), part[1])
+        numbers = assign_parts(config.stash[SELECTED], part[1], config.rootpath)
         numbered = list(zip(items, numbers, strict=True))
         config.hook.pytest_deselected(items=[item for item, number in numbered if number != part[0]])
         items[:] = [item for item, number in numbered if number == part[0]]

@@ -67,9 +67,16 @@ def test_selected_tests_are_cut_by_the_record_and_passed_ones_enter_it(pytester,
     assert [took is None for took in parts.recorded().values()] == [False, False, False, True]
 
 
+@pytest.mark.parametrize(("scope", "numbers"), [("function", [1, 1, 2, 2]), ("module", [1, 1, 1, 2])])
+def test_tests_that_share_a_fixture_stay_in_one_part(tmp_path, scope, numbers):
+    (tmp_path / "a.py").write_text(f'@pytest.fixture(scope="{scope}")')
+    (tmp_path / "b.py").touch()
+    assert parts.assign_parts(["a.py::1", "a.py::2", "a.py::3", "b.py::1"], 2, tmp_path) == numbers
+
+
 def test_the_nightly_run_has_parts_enough() -> None:
     numbers = yaml.safe_load(NIGHTLY.read_text())["jobs"]["campaign"]["strategy"]["matrix"]["part"]
     assert numbers == list(range(1, len(numbers) + 1))
     seconds = parts.estimates(parts.recorded())
-    cut = list(zip(seconds, parts.part_numbers(seconds, len(numbers)), strict=True))
+    cut = list(zip(seconds, parts.assign_parts(list(parts.recorded()), len(numbers), NIGHTLY.parents[2]), strict=True))
     assert max(sum(own for own, number in cut if number == part) for part in numbers) <= PART_SECONDS_MAX
