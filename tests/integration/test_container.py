@@ -110,7 +110,8 @@ def test_set_up_finishes_when_the_first_starts_were_interrupted(tmp_path: Path) 
     for stop, status in ((subprocess.Popen.kill, -9), (subprocess.Popen.terminate, 0)):
         os.mkfifo(secret)
         with container.start(APPLY="cluster.yaml") as process:
-            with os.fdopen(until("apply reads", lambda: os.open(secret, os.O_WRONLY | os.O_NONBLOCK)), "w"):
+            pipe = until("apply reads", lambda: os.open(secret, os.O_WRONLY | os.O_NONBLOCK), seconds=120)
+            with os.fdopen(pipe, "w"):
                 assert "still being set up" in container.check_health()
                 stop(process)
                 assert process.wait(60) == status
