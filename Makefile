@@ -168,7 +168,7 @@ slow: $(READY) ## run the tests that take seconds each
 	$(IN_PARALLEL) -m "slow and not campaign"
 
 campaign: $(READY) $(S3_READY) $(SECURITY_READY) ## run the long tests and every sampled case (hours)
-## PART=2/16 runs one part; RECORD=1 saves the times
+## PART=2/20 runs one part; RECORD=1 saves the times
 	$(CAMPAIGN) -rsfE -m "campaign or sampled" $(if $(PART),--part $(PART)) $(if $(RECORD),--record-seconds)
 
 upgrade-campaign: $(READY) ## test upgrades between real wheels, with faults
