@@ -33,7 +33,7 @@ async def test_validation_loads_every_module_that_declares_a_field(monkeypatch: 
     declaring = {
         ".".join(path.relative_to(root.parent).with_suffix("").parts)
         for path in root.rglob("*.py")
-        if "validation.fields" in (text := path.read_text()) and re.search(r"(?m)^(\w+ = )?declare\(", text)
+        if "validation.fields" in (text := path.read_text()) and re.search(r"(?m)^(\w+ = )?register_field\(", text)
     }
     monkeypatch.setattr(lazy, "load", load)
     await FakeContext().servicer("Validation")
