@@ -8,7 +8,10 @@ from dwd.meta.copy_status import LOSS_SECONDS_MAX
 from dwd.runtime.observability.query import NODE
 
 _DEPTHS = "catalogue|content|restore"
-"""The verification depths that the alerts match. It excludes prunes, which the same gauges also report."""
+"""The values of the `depth` label that the verification alerts match.
+
+The same gauges also report on prunes, which must not trigger these alerts.
+"""
 
 RULES = (
     Rule(

@@ -48,8 +48,8 @@ _MIRROR = "bucket.mirror"
 async def snapshot_control(dr: DrContext, scope: Scope) -> SavedControl:
     """Returns the control state, including every change acknowledged before the call. Raises metadata read errors.
 
-    The scope of one bucket holds that bucket, its owner's name and the names of the named keys. It holds no secret,
-    because the owner's access keys open other buckets too.
+    If the scope is one bucket, the result holds only that bucket, its owner's name and the names of the encryption
+    keys. It holds no secrets, because the owner's access keys would also give access to other buckets.
     """
     meta, view = dr.meta, dr.meta.view
     await meta.refresh_view(deadline=dr.deadline())

@@ -1,4 +1,7 @@
-"""Checks that objects are backed up, and that the policies and the metadata copy keep up."""
+"""Implements the `dwctl doctor` checks for backups.
+
+They report objects that no backup policy covers, backups that are late, and a metadata copy that lags.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Starts scheduled jobs: backups, verifications and drills.
 
-The control group's leader starts a job before recording that, so a crash may repeat a run but never skips one. Runs
-missed while the cluster was down are merged into one.
+The control group's leader first starts a job, and then records that it did. A crash between these steps may repeat a
+run, but never skips one. Runs missed while the cluster was down are merged into one.
 """
 
 from __future__ import annotations

@@ -58,7 +58,7 @@ class LazyRestores:
         return await restores.find(row, key, version, deadline=deadline) if restores.are_running() else None
 
     async def cover(self, row: BucketRow, key: str) -> bool:
-        """Returns whether a running or unfinished restore covers the key."""
+        """Returns whether a running or unfinished restore includes this object key."""
         return has_restores(self._context) and await (await self._load()).cover(row, key)
 
     async def unplaced(self, row: BucketRow, key: str, version: int, *, deadline: float) -> ObjectRow | None:

@@ -1,6 +1,7 @@
-"""The job backup.take_over: a restored cluster takes the place of the one that was lost.
+"""The job backup.take_over, which makes a restored cluster replace the cluster that was lost.
 
-It becomes the writer of the repositories, and resumes all that its restore left paused. Each step may be repeated.
+The restored cluster becomes the only writer of the backup repositories. It also activates what the restore left paused,
+such as backup policies and schedules. Every step is idempotent.
 """
 
 from __future__ import annotations

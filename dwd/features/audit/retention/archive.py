@@ -1,11 +1,11 @@
-"""Manages the audit archive: a bucket of log segments and time stamps under a compliance-mode object lock.
+"""Manages the audit archive: a bucket that holds segments of the audit log and signed time stamps.
 
-It is an ordinary bucket, so it is healed, replicated and backed up like any other. It is created on first use. The
-archive's state is stored in the control group.
+Its objects have a compliance-mode object lock. It is an ordinary bucket, so it is healed, replicated and backed up like
+any other. It is created on first use. The archive's state is stored in the control group.
 
-Invariant: listings return only objects that this cluster wrote, although administrators can write into any bucket. Each
-key ends in an authentication tag derived from the audit log's secret, and only a key's oldest version counts. The lock
-protects that version.
+Invariant: listings return only objects that this module wrote, although administrators can write into any bucket. Each
+key ends in an authentication tag derived from the audit log's secret, so nobody else can make a valid key. Overwriting
+a key has no effect, because only its oldest version is read, and the lock protects that version.
 """
 
 from __future__ import annotations
@@ -73,7 +73,7 @@ class ArchiveState:
     expired: int = 0
     """The sequence number of the last record whose segment was deleted because its retention ended."""
     recoveries: int = 0
-    """The number of recoveries when the segments were last compared with the log."""
+    """The count of cluster recoveries and log restarts when the archived segments were last compared with the log."""
     branches: tuple[Branch, ...] = ()
 
 
@@ -105,7 +105,9 @@ class Archive:
         return entry.lock.hold or self._meta.view.classification(entry.bucket).has_retention_or_hold
 
     def retention_years(self) -> int:
-        """Returns the retention period in years. Lowering the setting outside the API does not shorten the period."""
+        """Returns the retention period in years: the current setting, or the longest period ever applied if that is
+        longer.
+        """
         return max(self.state().years, RETENTION_YEARS.effective_value(self._meta.view.topology()))
 
     async def open(self) -> Kept[ArchiveState]:

@@ -153,5 +153,8 @@ def _describe_filters(query: Query) -> str:
 
 
 def _quote_unusual(text: str) -> str:
-    """Quotes unusual text. Otherwise an empty selection for "ann " would seem to prove that ann did nothing."""
+    """Quotes a filter value that has unusual characters, such as a trailing space.
+
+    Without quotes, an empty export for the user "ann " would seem to prove that the user "ann" did nothing.
+    """
     return text if re.fullmatch(r"[\w./:@-]+", text, re.ASCII) else ascii(text)

@@ -1,10 +1,14 @@
-"""Stores and reads segments: archived ranges of records. Each is an export, so the offline verifier can read it.
+"""Stores and reads segments: objects in the audit archive that each hold a range of audit records.
+
+A segment has the format of a signed export, so the offline verifier can read it. Its key is:
 
     segments/LAST-FIRST-EARLIEST-LATEST.TAG.jsonl
 
-The key names the last and the first sequence number, and the earliest and the latest time of an event in Unix ms. The
-bucket listing is the index: a record is in the first segment whose key sorts after its sequence number. After a
-recovery, new segments go to `segments-NAME`. A folder is valid only up to the record where a later folder begins.
+LAST and FIRST are sequence numbers. EARLIEST and LATEST are event times in Unix ms. TAG authenticates the key. The
+bucket listing serves as the index: a record is in the first segment whose key sorts after the record's sequence number.
+
+A recovery from quorum loss may lose records, whose sequence numbers are then reused. New segments therefore go to a new
+folder, `segments-NAME`. Each folder is valid only up to the record where a later folder begins.
 """
 
 from __future__ import annotations

@@ -1,9 +1,11 @@
-"""Makes one attempt to send records to a sink, and chooses a sink's default port and message size.
+"""Makes one attempt to send audit records to a SIEM sink. Also chooses a sink's default port and message size.
 
-Syslog messages go over a TLS connection of their own, and delivery checks as far as it can that they were read.
-Syslog has no acknowledgement. But a receiver that closes with unread bytes resets the connection, and one that closed
-earlier acknowledges none. So bytes count as read once TCP has acknowledged them and the receiver has closed in order.
-The transports of asyncio hide both facts, which is why TLS is driven by hand here.
+Each batch of syslog messages uses a new TLS connection. Syslog has no acknowledgement, so delivery is inferred from
+TCP. The messages count as read if both of these conditions hold:
+* TCP has acknowledged every byte. A receiver that closed before the bytes arrived does not acknowledge them.
+* The receiver closed the connection normally. A receiver that closes with unread bytes resets the connection instead.
+
+The transports of asyncio expose neither fact, so this module runs TLS directly on a socket.
 
 Source: RFC 5425, section 4.4; RFC 2525, section 2.17.
 """

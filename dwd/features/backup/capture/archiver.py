@@ -1,6 +1,7 @@
-"""Copies the changes of continuous backup policies to their repositories, on the leader of the control group.
+"""Copies each change to the backup repository soon after it happens, for the backup policies that are continuous.
 
-Each policy has its own task, so a slow target blocks no other.
+The copied changes form the policy's archive, which allows point-in-time restores. The archiver runs on the leader of
+the control group. Each policy has its own task, so a slow repository does not delay other policies.
 """
 
 from __future__ import annotations
@@ -183,13 +184,14 @@ class Archiver:
 class Shipper:
     """Copies the changes of one continuous policy to its repository.
 
-    A hold makes a shard retain its changelog. A stamp is a timestamp in that changelog.
+    A hold makes a shard retain its changelog. A stamp is a timestamp in that changelog. A stream is a set of shards
+    whose changes are archived together, in files called segments.
 
     Invariants:
-    * a shard's hold is trimmed only up to a stamp whose changes and control state are archived. So the hold's
-      `since` says how far the archive goes, and any node can go on from there;
+    * a shard's changelog is trimmed only up to a stamp whose changes and control state are archived. The hold's `since`
+      field therefore says how far the archive goes, and any node can resume from there;
     * the shards of one stream are trimmed to the same stamp, so they can be split and merged at any time;
-    * a segment holds all changes of a command or none.
+    * a segment holds either all changes of a Raft command or none of them.
 
     An instance serves one archive, for as long as this node leads the control group.
     """

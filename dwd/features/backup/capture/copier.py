@@ -1,6 +1,7 @@
 """Converts object versions from a shard to their backup format, and copies the blocks that the repository lacks.
 
-Invariant: a block counts as unreadable only after the shard confirms that the location tried is current.
+Invariant: a block is reported as unreadable only after its shard confirms that the block is still at the location
+tried. A read may also fail because the block has just moved, and that must not count as data loss.
 """
 
 from __future__ import annotations

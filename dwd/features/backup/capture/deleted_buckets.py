@@ -1,6 +1,9 @@
-"""Retains a deleted bucket's encryption key until every archive has the bucket's changes.
+"""Retains a deleted bucket's encryption key until continuous backups have archived all of the bucket's changes.
 
-Invariant: the key is recorded after the bucket's last change and before its row is deleted. This relies on no clock.
+The archiver needs the key to decrypt those changes.
+
+Invariant: the key is saved after the bucket's last change and before the bucket's metadata row is deleted. The steps of
+bucket deletion guarantee this order, so it does not depend on clocks.
 """
 
 from __future__ import annotations
@@ -72,9 +75,10 @@ async def _find_unshipped_holds(
 
 
 async def _is_archived(dr: DrContext, hold: HoldRow) -> bool:
-    """Returns whether an archive needs the hold.
+    """Returns whether an archive needs the changes that this changelog hold retains.
 
-    A policy that is no longer continuous can resume its archive until its next run.
+    That can also be true for a policy that is no longer continuous. Until its next backup, the policy can be made
+    continuous again, and then resumes its archive.
     """
     name, _ = parse_hold_name(hold.hold)
     if (policy := await policies(dr).find(name)) is None:

@@ -133,9 +133,10 @@ class Hold:
         return images, cut
 
     async def _read_page(self, shard: GroupId, query: HistoryPage) -> ImagesAnswer:
-        """Reads one page of a shard's changelog.
+        """Reads one page of a shard's changelog. Raises Conflict HISTORY_LOST if the changes are no longer complete.
 
-        A change from before a split may reference another shard's block, which is freed with that shard's changelog.
+        A change from before a shard split may reference a block that now belongs to another shard. That block is freed
+        when the other shard drops its changelog, so after such a read fails, the hold is checked on all shards.
         """
         try:
             return await self.dr.meta.read_group(shard, query, deadline=self.dr.deadline())

@@ -1,4 +1,8 @@
-"""Stores each policy's cursor: its newest backup, and the hold that retains the changelog since that backup."""
+"""Stores each backup policy's progress, called its cursor.
+
+A cursor names the policy's newest backup. It also names the changelog hold that makes the shards retain all changes
+since that backup.
+"""
 
 from __future__ import annotations
 
@@ -188,7 +192,7 @@ def runs_of(jobs: Iterable[JobRow], policy: str) -> list[JobRow]:
 
 
 async def end_archive(dr: DrContext, policy: str, archive: int, since: Stamp, reason: str) -> None:
-    """Records a gap and stops the archiver, unless the policy has left that archive already."""
+    """Records a gap in the archive and stops archiving. Does nothing if the policy no longer uses that archive."""
     record = await policy_cursors(dr).find(policy)
     if record is None or not archive or record.value.archive != archive:
         return

@@ -1,7 +1,10 @@
-"""The job backup.run: takes one backup of a policy.
+"""The job backup.run, which takes one backup for a backup policy.
 
-The backup is incremental if possible. Otherwise the job takes a full (base) backup under a new changelog hold.
-Invariant: history is trimmed only after the manifest that holds it is in the repository.
+The backup is incremental if possible. Otherwise the job takes a full (base) backup. For that it sets a new changelog
+hold, which makes the shards retain all later changes.
+
+Invariant: changes are trimmed from the shards' changelogs only after the manifest of a backup that includes them is in
+the repository.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Releases unused changelog holds and bucket keys, and applies each policy's size limit to its hold."""
+"""Releases the changelog holds and the keys of deleted buckets that backups no longer need.
+
+A changelog hold makes a shard retain its changes until they are backed up. This module also applies each backup
+policy's size limit to its hold.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""Defines the backup records, and where the control group stores each kind.
+"""Defines the records that the control group stores about backups, and the record kind of each.
 
-The repository itself says what can be restored. Comparing it with these records reveals lost backups.
+Only the repository's own files determine what can be restored. These records say what should be there, so comparing the
+two reveals lost backups.
 """
 
 from __future__ import annotations

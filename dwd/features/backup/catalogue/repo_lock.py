@@ -1,14 +1,17 @@
-"""Locks a repository: readers and writers share the lock, and whoever deletes files holds it exclusively.
+"""Implements a repository's shared/exclusive lock. Readers and writers share it, and a prune holds it exclusively.
 
-A job calls `acquire_shared` in every step, before it opens the repository. Its shared claim lasts until the job ends or
-calls `release_shared`, through pauses and changes of runner. The archiver wraps each shipment in `repo_lease`. A prune
-takes the exclusive lock with `acquire_exclusive`, and releases it with `release_exclusive`.
+One holder's share of the lock is called a claim. There are three kinds of holder:
+* A job calls `acquire_shared` in every step, before it opens the repository. Its claim lasts until the job ends or
+  calls `release_shared`, even if the job is paused or moves to another node.
+* The archiver holds a temporary claim (`repo_lease`) while it uploads a batch of changes.
+* A prune, which deletes files, calls `acquire_exclusive` and then `release_exclusive`.
 
 Invariants:
-* the exclusive lock is granted only while no other job or lease has a claim, and blocks new claims;
-* `generation` rises with each exclusive lock. Index data read under another generation must be read again;
-* a lease holder calls `protect_segment` before it writes a segment that references packs. Prunes keep those packs
-  even after the lease ends.
+* the exclusive lock is granted only while no other job or lease has a claim, and it blocks new claims;
+* `generation` increases with each exclusive lock. A repository index that was read under an older generation may list
+  deleted files, and must be read again;
+* a lease holder calls `protect_segment` before it writes an archive segment that references packs (data files). The
+  upload may complete after the lease has ended, so prunes keep those packs even then.
 """
 
 from __future__ import annotations

@@ -1,8 +1,10 @@
-"""Writes the markers by which a prune retires backups, point-in-time windows and packs.
+"""Writes the marker files with which a prune declares backups, archives and packs (data files) removed.
 
-On a full target, a prune deletes first and records the unwritten markers in the repository lock.
+A prune normally writes the markers before it deletes anything. If the target is full, it records the unwritten markers
+in the repository lock, and deletes files first.
 
-Invariant: every writer calls `finish_pending_prune` first, so nothing builds on a file that may yet be deleted.
+Invariant: every writer first calls `finish_pending_prune`, which writes those markers. A new backup therefore never
+references a file that a prune may still delete.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """Defines the retention rules of a backup policy, and selects the backups that they keep.
 
 Invariants:
-* the newest backup is kept with its archive, because the next run builds on both;
-* rules count only periods that have a backup, so a pause in backups expires none of the backups that they keep.
+* the newest backup and the changes archived after it are always kept, because the next backup builds on both;
+* a rule such as "keep 7 daily" counts only the days that have a backup. So if backups stop for a while, the backups
+  that the rule keeps do not expire.
 """
 
 from __future__ import annotations

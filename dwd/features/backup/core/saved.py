@@ -42,8 +42,8 @@ class VersionName:
 class SavedBlock:
     """A block as stored: compressed and encrypted. The fields match those of `StoredBlock` and `PlacedBlock`.
 
-    `blob` names its bytes in the repository. It follows from the block's id and the extent, so that a run knows what
-    the repository has without reading the block.
+    `blob` is the name of the block's bytes in the repository. It is derived from the block's ID and the byte range
+    used. A backup can therefore tell whether the repository already has the bytes without reading the block.
     """
 
     blob: bytes

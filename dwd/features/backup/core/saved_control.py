@@ -2,10 +2,11 @@
 
 Each `dwd.api.admin.kinds.declaration.Kind` says what is saved, and why the rest is not.
 
-Secrets are plaintext here, because the repository encrypts the whole value. Keys of buckets and named keys are left
-out: saved versions carry their data keys unwrapped, so a cluster that restores them generates its own keys.
+Secrets are plaintext here, because the repository encrypts the whole value. The encryption keys of buckets and the
+named encryption keys are not saved. Each saved object version contains its own data key, unwrapped, so a restoring
+cluster can wrap it with newly generated keys.
 
-Hazard: backups outlive the daemon that wrote them. These types may only gain fields, and those need defaults.
+Hazard: later releases must still read old backups. These types may only gain fields, and new fields need defaults.
 """
 
 from __future__ import annotations

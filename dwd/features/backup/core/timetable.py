@@ -1,6 +1,6 @@
-"""Says when scheduled work is due.
+"""Computes when scheduled work is due, from a cron expression and a time zone.
 
-Source: crontab(5) of Debian, also for the hours that daylight saving time skips and repeats.
+Source: Debian's crontab(5), including its handling of the hours that daylight saving time skips or repeats.
 """
 
 from __future__ import annotations

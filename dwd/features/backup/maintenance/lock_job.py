@@ -1,10 +1,12 @@
-"""The job backup.lock: makes the target's object lock agree with the legal hold on one backup.
+"""The job backup.lock, which applies or releases one backup's legal hold on its files, using S3 object lock.
 
-locks/NUMBER   an encrypted file with the path of the configuration that is locked with the backup
+It keeps one file in the repository for each locked backup:
+
+    locks/NUMBER   an encrypted file with the path of the repository configuration that is locked with the backup
 
 Invariants:
-* `locks/NUMBER` exists while any of the backup's files may be under legal hold; no prune removes the backup then;
-* the jobs of one repository work one after the other, because backups share files.
+* `locks/NUMBER` exists while any of the backup's files may be under legal hold. A prune keeps such a backup;
+* only one of these jobs works on a repository at a time, because backups share files.
 """
 
 from __future__ import annotations

@@ -1,14 +1,17 @@
-"""The job backup.prune: removes the backups that no rule keeps, and then the files that nothing needs.
+"""The job backup.prune, which removes the backups that no retention rule keeps, and then deletes unneeded files.
 
-It keeps no cursor. Each attempt looks at the repository anew, and removes no backup that the plan did not name.
+The job saves no progress. Each attempt scans the repository again, but removes only backups that the job's plan lists.
 
 Invariants:
-* a backup or a window is retired by writing one file, before anything that it needs is deleted;
-* a file is deleted only after no writer can ever name it again. So packs are marked, and content-addressed files
-  get new names. The control group then confirms that the exclusive lock was held throughout. So a deletion is
-  harmless however late it comes, even from a runner that lost its lease;
-* on a full target, deleting the reserve file makes room for these markers. The control group records any that
-  still do not fit. The prune then deletes files (manifests and segments first) and writes the markers afterward.
+* a backup or an archive is first declared removed by writing one marker file. The files that it needs are deleted only
+  afterward;
+* a file is deleted only once no writer can ever reference it again. To ensure this, the prune marks unused packs (data
+  files) as unusable, and makes writers use new names for content-addressed files. It then confirms with the control
+  group that it held the exclusive lock the whole time. A deletion is therefore harmless however late it happens, even
+  on a node that no longer runs the job;
+* if the target is full, the prune deletes the reserve file, which exists only to free space for the markers. Markers
+  that still do not fit are recorded in the control group. The prune then deletes files (manifests and segments first)
+  and writes those markers afterward.
 """
 
 from __future__ import annotations

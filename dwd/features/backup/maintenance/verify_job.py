@@ -1,8 +1,7 @@
-"""The job backup.verify: checks that a repository has every file that its backups need.
+"""The job backup.verify, which checks that a repository has every file that its backups need.
 
-At the depth `content`, the job also reads and verifies every byte.
-
-A damaged file gets a marker. The next backup then stores its data anew instead of building on it.
+With the argument `depth` set to `content`, the job also reads and verifies every byte. It marks each damaged file as
+unusable. The next backup then stores that file's data again, instead of referencing the file.
 """
 
 from __future__ import annotations

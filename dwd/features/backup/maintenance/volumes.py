@@ -1,11 +1,14 @@
-"""Carries a repository across an air gap, in volumes that can each be verified alone.
+"""Exports and imports a repository as volumes, such as removable disks, to carry it across an air gap.
 
-    volume-0001/LABEL.txt         for people
-                INVENTORY.json    its files, with sizes and SHA-256
+Each volume can be verified on its own. It holds these files:
+
+    volume-0001/LABEL.txt         a description for people
+                INVENTORY.json    the volume's files, with sizes and SHA-256
                 INVENTORY.sig     Ed25519 signature of ("INVENTORY.json", 0x00, "DWDB", format u16, the inventory)
                 config/, packs/   and so on, as in the repository; every volume has the newest configuration
 
-Invariant: an import writes the configuration last. Until all volumes are in, the destination cannot be opened.
+Invariant: an import writes the repository's configuration last. The destination therefore cannot be opened until all
+volumes are imported.
 """
 
 from __future__ import annotations

@@ -66,7 +66,8 @@ class SegmentWalk:
     async def _list_paths(self) -> AsyncIterator[str]:
         """Yields the segment paths. If a segment seems to be missing, lists the folder again from that point.
 
-        If two files arrive during a listing, it may show only the later one.
+        The second listing is needed because a listing may show only the later of two files that were written while it
+        ran.
         """
         last = ""
         async for file in self._target.files(self._folder, after=f"{self._folder}{self._position:016x}"):

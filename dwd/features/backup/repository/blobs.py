@@ -1,8 +1,9 @@
-"""Combines blobs, the data of blocks, into larger files called packs, and uploads them.
+"""Combines blobs (the bytes of backed-up blocks) into larger files called packs, and uploads the packs.
 
-The task that finds a pack full uploads it, while the other tasks fill the next one. So no upload outlives its caller.
+There are no background uploads. The task that finds a pack full uploads it, while the other tasks fill the next pack.
+An upload therefore never outlives the call that started it.
 
-Invariant: a blob that was put stays in memory until its pack is durable and in the index, also if an upload fails.
+Invariant: a blob stays in memory until its pack is durable and in the index, so a failed upload can be retried.
 """
 
 from __future__ import annotations
@@ -130,7 +131,8 @@ class BlobWriter:
     async def is_usable(self, pack: str) -> bool:
         """Returns whether a pack exists and is not marked as damaged or due for deletion.
 
-        The mark is checked first, because a prune deletes the mark after the pack.
+        A prune deletes a pack first and its marker file afterward. The marker is therefore checked first. In the other
+        order, a prune between the two checks would make a deleted pack look usable.
         """
         target = self._repository.target
         return not await target.exists(CONDEMNED + pack) and await target.exists(pack)

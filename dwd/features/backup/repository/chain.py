@@ -3,14 +3,17 @@
 Manifests are numbered consecutively, and each contains the digest of its predecessor. A pruned manifest is replaced by
 a small placeholder, called a stub.
 
-Invariant: every number up to the newest has a manifest or a stub. Where both exist, the stub counts.
-Hazard: the loss of the newest manifests leaves a valid chain. Only a record kept elsewhere shows it.
+Invariant: every number up to the newest has a manifest or a stub. If it has both, the backup counts as pruned.
+Hazard: if the newest manifests are lost, the remaining chain is still valid. Only a record outside the repository, such
+as the cluster's list of its backups, reveals that loss.
 
-End markers say how far each policy's archive was written, so that truncation is detectable without the cluster.
+This module also keeps end markers. They say how far each policy's archive of changes was written, so that a truncated
+archive can be detected without the cluster. HOLD is the archive's number, and STAMP the timestamp that it reached.
 
     reached/POLICY/HOLD-STAMP   an empty encrypted file; only a policy's highest marker is used
 
-Invariant: a marker is written after its segments. Read it before them, so that a writer causes no false finding.
+Invariant: an end marker is written after the archive segments that it covers. Readers must read the marker before they
+list the segments. Otherwise a concurrent writer could make segments seem to be missing.
 """
 
 from __future__ import annotations

@@ -1,9 +1,10 @@
 """Handles the key pairs that open repositories. An identity is a private key, and a recipient is its public key.
 
-Both are written as a prefix, 32 bytes of X25519 key and 4 bytes of its SHA-256, in hex.
+Both are written as a prefix, followed in hex by the 32 bytes of the X25519 key and 4 bytes of its SHA-256.
 
 Source: RFC 9180 (HPKE), base mode.
-Hazard: anybody can wrap a key to a recipient. Only a pinned fingerprint proves who made a repository.
+Hazard: anybody who knows a recipient can create a repository that the matching identity opens. To be sure that a
+repository is the expected one, pin its fingerprint in the identity file.
 """
 
 from __future__ import annotations

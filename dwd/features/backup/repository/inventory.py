@@ -1,8 +1,10 @@
 """Lists the files that a backup needs and checks their integrity, for prune, verify and export.
 
-`config/` and `stubs/` are always needed. `chain.read_chain` checks the manifests, `chain.replace_with_stub` prunes one,
-and `archive.find_archive_end` finds holes among the segments.
-Writers may leave unreferenced pages, trees and packs behind. Such files do not count as damage.
+The files in `config/` and `stubs/` are always needed. Interrupted writers may leave behind files that no backup
+references. Such files do not count as damage.
+
+Related functions: `chain.read_chain` checks the manifests, `chain.replace_with_stub` prunes a manifest, and
+`archive.find_archive_end` finds missing archive segments.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Merges changed rows into the pages of a tree, for both writers and views."""
+"""Applies changes to the sorted rows of a backup, where each row is one object version.
+
+Both writing a new backup and reading a point-in-time view use this merge.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
 """Reports what a repository can restore, and opens point-in-time views of it.
 
-Invariant: a view opens only if authenticated files cover every shard up to its stamp.
+Invariant: a view opens only if the repository has every shard's changes up to the requested timestamp (`stamp`), in
+files that pass authentication.
 """
 
 from __future__ import annotations
@@ -97,7 +98,10 @@ class Reader:
         return tree
 
     async def view(self, manifest: Manifest, stamp: Stamp | None = None) -> View:
-        """Returns the state at a backup's cut, or at a later stamp. Raises NotFound repository.not_covered, Corrupt."""
+        """Returns the state at the backup's timestamp, or at the later `stamp`.
+
+        Raises NotFound repository.not_covered, and Corrupt.
+        """
         stamp = manifest.cut if stamp is None else stamp
         if stamp < manifest.cut or (stamp > manifest.cut and not manifest.positions):
             raise _make_not_covered_error(f"backup {manifest.id} was taken at {_format_stamp(manifest.cut)}")

@@ -1,11 +1,13 @@
-"""Creates and opens repositories, and keeps their configuration.
+"""Creates and opens backup repositories, and manages their configuration.
 
     repository = await open_repository(DirectoryTarget(path), read_identity(file), scratch=directory)
     writer = await open_writer(repository, cluster)       # dwd.features.backup.repository.writer
     view = await Reader(repository).view_at(stamp)        # dwd.features.backup.repository.reader
 
-Nothing here has to be closed.
-Whatever reads raises Corrupt or VersionRefused with `fields["file"]`, besides the errors of the target.
+None of these objects has to be closed.
+
+Every read may raise Corrupt or VersionRefused, with the file's path in `fields["file"]`. It may also raise the errors
+of the storage backend (the target).
 """
 
 from __future__ import annotations
@@ -165,7 +167,9 @@ class Repository:
         return len(sealed)
 
     async def mark_unusable(self, path: str) -> None:
-        """Marks a pack or a page, so that no later backup builds on it. Readers still use what is sound in it."""
+        """Marks a pack or a page as unusable, so that no later backup references it. Readers still use its intact
+        parts.
+        """
         if path.startswith(("packs/", "pages/")):
             _ = await self.store(CONDEMNED + path, b"")
 

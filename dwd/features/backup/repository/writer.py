@@ -1,4 +1,4 @@
-"""Writes backups and the archive.
+"""Writes backups and archived changes to a repository.
 
     writer = await open_writer(repository, cluster)
     for blob in await writer.blobs.find_missing(names):
@@ -8,8 +8,11 @@
     tree = await draft.save()             # a short path, for the cursor of a job
     manifest = await writer.commit(tree, policy=..., ...)
 
-Invariant: a file is written only after all files that it names are durable.
-Hazard: a prune must not run while a writer or an uncommitted tree is in use. Open a new writer after each prune.
+A blob is the data of one block. A tree is the list of all object versions in a backup, and a base is a full backup.
+
+Invariant: a file is written only after all files that it references are durable.
+Hazard: a prune must not run while a writer or an uncommitted tree is in use, because it could delete their files. Open
+a new writer after each prune.
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
 """Records unfinished restores, so that a retry does not bring back objects that clients have deleted.
 
-Each restore job tracks client changes in the shards until the job ends. All attempts at one restore also share a second
-tracker, which records only deletions. The shared tracker is closed when the restore finishes, or KEPT_DAYS after the
-last attempt.
+A tracker is a list in each shard of the object versions that clients have changed. Each restore job has its own tracker
+until the job ends. All attempts at one restore also share a second tracker, which records only deletions. The shared
+tracker is closed when the restore finishes, or KEPT_DAYS after the last attempt.
 
-Invariant: before the shared tracker is closed early, the first attempt is marked as `untracked`, so that no retry
-relies on the tracker.
+Invariant: if the shared tracker exceeds a limit and must be closed early, the first attempt is marked as `untracked`
+beforehand. A retry therefore never relies on a tracker that has missed deletions.
 """
 
 from __future__ import annotations

@@ -1,8 +1,10 @@
 """Serves reads from the backup repository while a restore runs, for versions that are not yet in the cluster.
 
-Object locks are also read from the backup, even if the restore serves no reads or has stopped unfinished.
+It also looks up the object locks of those versions in the backup. It does so even if the restore serves no reads or has
+stopped unfinished.
 
-Invariant: a version is served only while its shard would still accept it, so deleted versions never reappear.
+Invariant: a version is served from the backup only while its shard would still let the restore write it. The shard
+refuses versions that a client has deleted, so those never reappear.
 """
 
 from __future__ import annotations
@@ -90,7 +92,7 @@ class InstantRestores:
         return None
 
     async def cover(self, row: BucketRow, key: str) -> bool:
-        """Returns whether a running or unfinished restore covers the key."""
+        """Returns whether a running or unfinished restore includes this object key."""
         return any(spec.target.covers(row.name, key) for _, spec in self._find_restores_into(row))
 
     async def unplaced(self, row: BucketRow, key: str, version: int, *, deadline: float) -> ObjectRow | None:

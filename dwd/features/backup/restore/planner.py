@@ -1,7 +1,10 @@
-"""Plans a restore, and rejects invalid ones.
+"""Builds the plan that an operator confirms before a restore, and rejects invalid restores.
 
-Figures that depend on the time or on clients are listed as estimates: `latest` advances while an operator reads.
-A plan lists no object keys: every role can read a job, without the checks and the audit events of a listing.
+Figures that depend on the time or on clients are listed as estimates, because they may change before the job starts.
+For example, the recovery point `latest` advances while the operator reads the plan.
+
+A plan lists no object keys. Every role can read a job's plan, so keys there would bypass the permission checks and
+audit events of an object listing.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Reports the progress of restores to operators and load balancers, from this node's replica of the control group.
 
-A cluster that is made from a backup is *pending* until all its objects are in place. Before that, clients would be
-told that their keys, buckets or objects do not exist.
+A new cluster that is created from a backup is *pending* until all its objects are restored. A pending cluster normally
+reports that it is not ready. Otherwise clients would be told that their access keys, buckets or objects do not exist.
 """
 
 from __future__ import annotations

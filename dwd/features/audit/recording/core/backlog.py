@@ -1,8 +1,9 @@
 """Queues a node's audit events in batches, oldest first, until they are committed to the audit log.
 
 Invariants:
-* a batch does not change once it is closed, and only the newest is open;
-* an event that does not fit is counted as lost, and the count takes the event's place in the queue.
+* only the newest batch is open for more events, and a closed batch never changes;
+* when the backlog is full, new events are dropped and counted. One event that reports the number of lost events is
+  queued in their place.
 """
 
 from __future__ import annotations
@@ -138,12 +139,12 @@ def make_worker_crash_event(now_ms: int, number: int) -> AuditEvent:
 @frozen
 class RecorderStatus:
     exists: bool = True
-    """The cluster has an audit log. It has none until all nodes run a release that supports it."""
+    """Whether the cluster has an audit log. It has none until all nodes run a release that supports it."""
     stalled: bool = False
-    """The audit log exists, but has not accepted this node's batch for some seconds."""
+    """Whether the audit log exists, but has not accepted this node's next batch for some seconds."""
     waiting: int = 0
     behind_seconds: float = 0.0
-    """The number of events that wait on this node, and the age of the oldest."""
+    """The age of the oldest event that is queued on this node. `waiting` is the number of queued events."""
     lost: int = 0
     """The number of events lost since the daemon started."""
 

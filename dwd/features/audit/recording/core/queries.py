@@ -12,7 +12,7 @@ MATCHED = ("user", "bucket", "action", "outcome", "address", "request_id", "kind
 
 @frozen
 class Head:
-    """The range of records and signed roots in the audit log."""
+    """The range of records in the audit log, and how far signed Merkle roots cover them."""
 
     first: int = 1
     """The oldest record that is not trimmed. It is `last + 1` if there is none."""

@@ -1,11 +1,17 @@
-"""Records requests in the audit log. An event is never built from headers, query strings or bodies.
+"""Records requests in the audit log. Events never contain headers, query strings or bodies.
 
-Invariants: under strict auditing, a request changes nothing and gets no response except a refusal until its record is
-durable. Other requests are refused only while the log is short of space, and only if they would be recorded.
+Invariants:
+* under strict auditing, a request's record is durable before the request changes anything or gets a response. Only a
+  refusal may be sent earlier;
+* without strict auditing, this module refuses a request only if it needs a record and the log is short of space.
 
-Refused requests cannot flood the log. In each period, the first refusals get individual records, and the rest are
-summarized as counts. Invariants: every refusal is in exactly one record. A period yields at most SINGLES_MAX +
-SOURCES_MAX records, plus one for each pair of API and error code.
+Refused requests cannot flood the log, because they are counted in periods. The first refusals of a period get
+individual records, and the rest are summarized as counts.
+
+Invariants:
+* every refusal is in exactly one record;
+* the refusals of one period produce at most SINGLES_MAX + SOURCES_MAX records, plus one for each pair of API and error
+  code.
 """
 
 from __future__ import annotations
@@ -52,7 +58,7 @@ SINGLES_MAX = 1_000
 SOURCES_MAX = 1_024
 STRANGERS_BYTES_MAX = MIB
 STRANGERS_BYTES_A_PERIOD = 16 * KIB
-"""How much the byte budget for anonymous refusals refills per period.
+"""How many bytes each period adds to the budget for recording refused anonymous requests.
 
 The amount is small, because records are kept for years.
 """
@@ -67,9 +73,10 @@ KEY_USES_MAX = 16_384
 """The most (key, address) pairs remembered as already recorded. At this limit, all pairs are forgotten."""
 IN_VAIN_MAX = 1_000
 STRANGERS_IN_VAIN_MAX = 20
-"""Limits, per period, the changes that are recorded as begun and then refused. Further changes fail with Busy.
+"""The most write requests per period that may get a "begun" audit record and then be refused.
 
-IN_VAIN_MAX applies to each caller, and STRANGERS_IN_VAIN_MAX to all anonymous callers together.
+Further write requests fail with Busy. IN_VAIN_MAX applies to each caller, and STRANGERS_IN_VAIN_MAX to all anonymous
+callers together.
 """
 WHILE_FULL_MAX = 20
 """How many queries and bucket rule changes each caller may still make per period while the audit log is full."""

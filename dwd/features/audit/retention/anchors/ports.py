@@ -36,7 +36,7 @@ class AnchorRow:
     error: str = ""
     """Why the last try failed."""
     restarts: int = 0
-    """The audit log's restart count. The anchor stores each restart's roots separately."""
+    """How often the audit log has been restarted. Each restart begins a new log, whose roots are stored separately."""
     years: int = YEARS_MIN
     """The object lock period of the roots on a remote S3 server, in years.
 

@@ -1,7 +1,7 @@
-"""Anchors roots in another region of the federation.
+"""Stores the audit log's Merkle roots in another region of the federation, which acts as an external witness (anchor).
 
-That region keeps only the newest root of each audit log. It accepts a root only if it chains to the stored one, so it
-never stores a root of a rewritten log.
+That region keeps only the newest root of each audit log. It accepts a new root only if the hash chain links it to the
+stored root. It therefore never accepts a root of a rewritten log.
 """
 
 from __future__ import annotations

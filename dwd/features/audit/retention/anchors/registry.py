@@ -1,6 +1,6 @@
-"""Adds and removes the cluster's anchors, and sends the newest root to each.
+"""Manages anchors, the external services that store the audit log's Merkle roots, and sends the newest root to each.
 
-Invariant: nothing waits for an anchor. The worker only reads the audit log, and no anchor delays another.
+Invariant: a slow or failed anchor delays neither the audit log, which the worker only reads, nor any other anchor.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Defines and validates SIEM sinks, which the control group stores. No error quotes a secret."""
+"""Defines and validates the configuration of SIEM sinks, which the control group stores.
+
+Error messages never include a sink's secret.
+"""
 
 from __future__ import annotations
 
@@ -58,7 +61,7 @@ class Sink:
     name: str
     kind: SinkKind
     endpoint: str
-    """Its scheme, host and port."""
+    """The sink's scheme, host and port."""
     user: str = ""
     index: str = ""
     security_only: bool = False

@@ -1,4 +1,7 @@
-"""The errors for what is wrong in a repository. Each names its file in `fields["file"]`."""
+"""Builds the errors for missing, damaged and unsupported repository files.
+
+Each error has the file's path in `fields["file"]`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Encrypts and signs repository files with the repository's key, in these formats:
+"""Encrypts and signs repository files with keys derived from the repository's secret.
+
+A box is one encrypted value, and its context is the associated data of AES-GCM. A file is either sealed (compressed and
+encrypted) or signed:
 
     box     salt[16] | AES-256-GCM(HMAC(sealing key, salt), nonce 0, context) | tag[16]
     sealed  "DWDB" | format u16 | box of one zstd frame, with the path as context

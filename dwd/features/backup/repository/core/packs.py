@@ -1,9 +1,12 @@
-"""Defines the pack format: a table of contents, then blobs, each in its own encrypted envelope (box).
+"""Defines the format of a pack: a file that holds many blobs (block data) after a table of contents.
+
+The table and each blob are encrypted separately. Each encrypted value is called a box.
 
     pack   "DWDB" | format u16 | length of the next box u32 | box of the table | box of each blob
-    table  fields, each: length of the blob's box u32 | its tag[16] | the blob's name
+    table  one length-prefixed field per blob: length of the blob's box u32 | its tag[16] | the blob's name
 
-A pack is named by the digest of its table. The table's context is the path; a blob's is "blob", 0x00 and its name.
+A pack is named by the digest of its table. The table's box uses the pack's path as AES-GCM associated data. A blob's
+box uses "blob", 0x00 and the blob's name.
 """
 
 from __future__ import annotations

@@ -1,6 +1,9 @@
-"""Cuts sorted rows into pages. A page is stored as fields: sort key, row, sort key, row, and so on.
+"""Splits a backup's sorted rows, one for each object version, into pages.
 
-Invariant: boundaries follow from the rows alone. So equal states have equal pages, however they came about.
+A page is stored as length-prefixed fields: sort key, row, sort key, row, and so on.
+
+Invariant: page boundaries depend only on the rows, not on the order of earlier edits. The same rows therefore always
+produce the same pages.
 """
 
 from __future__ import annotations

@@ -1,10 +1,15 @@
-"""The files of the archive. Their names say what they cover, so a listing tells what can be restored.
+"""Defines the names and formats of archive files, which hold the changes made after a backup.
 
-    archive/POLICY/HOLD/SHARD/LAST-WATERMARK-AFTER   fields: head; stamp u64, sort key, row of each change
+The names say which changes a file covers, so a listing is enough to tell what can be restored.
+
+    archive/POLICY/HOLD/SHARD/LAST-WATERMARK-AFTER   a segment, which holds a range of changes (see `Segment`)
     archive/POLICY/HOLD/control/STAMP-PREVIOUS       a snapshot of the control state, as the caller gave it
 
-Every number in a name has 16 hex digits. The head is the stamp u64 of the control snapshot written just before,
-or 0, and then the paths of the packs that the changes need, with spaces between them.
+HOLD is the archive's number. Every number in a name has 16 hex digits.
+
+A segment consists of length-prefixed fields: a head, and then the timestamp (u64), sort key and row of each change. The
+head begins with the timestamp (u64) of the control snapshot written just before, or 0. It continues with the paths of
+the packs (data files) that the changes need, separated by spaces.
 """
 
 from __future__ import annotations

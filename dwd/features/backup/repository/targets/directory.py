@@ -3,8 +3,9 @@
 A file is written in `partial/`, synced, and then linked to its name, which fails if the name is taken. Files that a
 crash leaves in `partial/` appear in listings, so that a prune finds them.
 
-Hazard: an unmounted share looks like an empty directory. Once a configuration has been read, every call therefore fails
-unless the folder `config` exists both before and after the call.
+Hazard: an unmounted network share looks like an empty directory. To detect this, every call checks that the
+repository's `config` folder exists, both before and after its work. The checks begin once a configuration file has been
+read.
 """
 
 from __future__ import annotations

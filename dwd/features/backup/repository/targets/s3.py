@@ -170,12 +170,13 @@ class _Pieces:
 class LockedWrite:
     """Lets one writer at a time create a file on a server that has no conditional writes.
 
-    A writer stores a lock file of its own, and then lists all lock files for that name. It goes on only if it sees no
-    other. Of two writers, the one that lists later sees the other's file, so they never both go on.
-    A prune leaves lock files alone, since it cannot know which are held.
+    A writer stores a lock file of its own, and then lists all lock files for that name. It proceeds only if it sees no
+    other lock file. Of two writers, the one that lists later sees the other's file, so they never both proceed. A prune
+    leaves lock files alone, since it cannot know which are held.
 
-    Hazard: a listing must show every finished write. A paused or slow writer can outlast any expiry, and then replaces
-    the file. So a lock may expire only where all writers of a name store the same data.
+    Hazard: this works only if the server's listings show every completed write.
+    Hazard: a paused or slow writer may continue after its lock has expired, and then overwrites the file. Locks may
+    therefore expire only for file names under which all writers store the same data.
 
     The lock files begin with `prefix`. `expires` allows a stale lock to be broken.
     """
