@@ -1,11 +1,11 @@
 """Encodes a block into fragments, and rebuilds missing fragments.
 
-The code is systematic, so data fragments are plain slices of the block. While they are available nothing is decoded,
-and a block range maps to a few fragment ranges. Short fragments are zero-padded to a common length, but readers never
-receive the padding.
+The erasure code is systematic, so data fragments are plain slices of the block. While they are available, nothing is
+decoded, and a byte range of the block maps to a few fragment ranges. Short fragments are zero-padded to a common
+length, but readers never receive the padding.
 
-Callers verify pages when they read fragments, and the whole block after decoding. Encoding 4 MiB as 4+2 takes under 1
-ms, about the cost of handing it to a thread.
+This module verifies no checksums. Callers verify each page when they read a fragment, and the whole block after
+decoding. Encoding 4 MiB as 4+2 takes under 1 ms, which is about the cost of handing the work to a thread.
 """
 
 from __future__ import annotations

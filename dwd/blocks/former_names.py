@@ -1,4 +1,4 @@
-"""Names that only programs of earlier releases use. See `dwd.base.former_paths`."""
+"""Keeps classes and functions that only code written for earlier releases imports. See `dwd.base.former_paths`."""
 
 from __future__ import annotations
 

@@ -1,13 +1,13 @@
-"""Computes parity and missing fragments with ISA-L, without copying the input buffers.
+"""Computes parity and missing fragments with the ISA-L library, without copying the input buffers.
 
-ISA-L comes with pyeclib, whose own calls copy every byte twice, page in fresh memory and hold the interpreter lock
-(4 MiB as 4+2: 4.2 ms). Called directly the same routines take under 1 ms, read the caller's buffer, and release the
-lock. Where the library is not found, pyeclib itself computes the same bytes (`PyeclibMath`); a test compares the two.
+ISA-L is shipped with pyeclib. The pyeclib API copies every byte twice, allocates fresh memory and holds the interpreter
+lock, so encoding 4 MiB as 4+2 takes 4.2 ms. This module calls ISA-L directly, which takes under 1 ms and releases the
+lock. If the library is not found, `PyeclibMath` computes the same bytes through pyeclib. A test compares the two.
 
-The code: systematic Cauchy Reed-Solomon over GF(2^8), generator of `gf_gen_cauchy1_matrix` (MDS for every K, M).
+The erasure code is systematic Cauchy Reed-Solomon over GF(2^8), with the generator matrix of `gf_gen_cauchy1_matrix`.
+It is maximum distance separable (MDS) for any K data and M parity fragments.
 Source: ISA-L erasure_code.h; Bloemer et al. 1995.
-
-Hazard: the routines trust their pointers. Lengths are checked here, before anything is called.
+Hazard: ISA-L does no bounds checking, so this module checks buffer lengths before it calls the library.
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
 """Tracks each device's latency and failures, to decide when to hedge and which devices to avoid.
 
-Each device has a ring buffer of recent latencies and a moving average. A device is *slow* when it takes
-several times as long as the others do: reads then take other fragments from the start, and one small probe a second
-detects its recovery. A device that fails is left to its circuit breaker (`dwd.blocks.core.breaker`).
+Each device has a ring buffer of recent latencies and a moving average. A device is *slow* when it takes several times
+as long as the others do. Reads then avoid it from the start, and one small probe per second detects its recovery.
+Failures are handled separately, by the device's circuit breaker (`dwd.blocks.core.breaker`).
 
-Invariant: a read that is overtaken is recorded with its elapsed time, so that a device that always loses
-to its hedge is known to be slow.
+Invariant: if a hedged request finishes first, the time that the original read has taken so far is still recorded.
+Otherwise a device that always loses this race would have no samples, and would never be detected as slow.
 Source: hedging after a high percentile: Dean & Barroso 2013, "The Tail at Scale".
 """
 

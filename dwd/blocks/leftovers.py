@@ -12,7 +12,10 @@ LEFTOVERS_MAX = 10_000
 
 
 class Leftovers:
-    """Queues unreferenced fragments for background deletion. The orphan sweep finds any that are dropped."""
+    """Queues unreferenced fragments for background deletion.
+
+    A full queue drops its oldest entries. The periodic sweep for orphaned fragments deletes those fragments later.
+    """
 
     def __init__(self) -> None:
         self._queue: deque[tuple[DeviceId, FragmentKey]] = deque(maxlen=LEFTOVERS_MAX)

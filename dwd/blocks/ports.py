@@ -14,10 +14,11 @@ class BlockStore(Protocol):
     """Stores blocks of up to PACKED_BLOCK_BYTES_MAX bytes across the region's devices."""
 
     async def write(self, data: Buffer, *, policy: Policy, owner: Owner, deadline: float) -> StoredBlock:
-        """Writes a block and returns its row once every fragment is fsynced. `deadline` is in monotonic seconds.
+        """Writes a block and returns its metadata row once every fragment is fsynced.
 
-        After a fallback, the row's `wanted` names the desired profile. Raises Busy if no placement survives one more
-        loss, Unavailable, NoSpace or DeadlineExceeded.
+        `deadline` is in monotonic seconds. If the write had to use a fallback profile, the row's `wanted` field names
+        the desired profile. Raises Busy if the block cannot be placed so that it survives one more loss. Also raises
+        Unavailable, NoSpace or DeadlineExceeded.
         """
         ...
 
@@ -42,5 +43,8 @@ class BlockStore(Protocol):
         ...
 
     def discard(self, blocks: Sequence[StoredBlock]) -> None:
-        """Schedules best-effort deletion of uncommitted blocks, without waiting. The orphan sweep does the rest."""
+        """Schedules the deletion of uncommitted blocks, without waiting.
+
+        The deletion is best effort. The periodic sweep for orphaned fragments removes any fragments that remain.
+        """
         ...

@@ -33,7 +33,7 @@ from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.tasks import Tasks
 
 LAYOUT_SECONDS = 5.0
-"""How long a read waits for this node to learn of a layout that a row names."""
+"""How long a read waits if the block's metadata row names a layout that this node has not received yet."""
 LAYOUT_LOOK_SECONDS = 0.02
 PROBE_DEADLINE_SECONDS = 10.0
 KNOWN_DOWN = "known_down"
@@ -116,7 +116,7 @@ class BlockReader:
         )
 
     async def _wait_for_layout(self, block: StoredBlock, deadline: float) -> None:
-        """Waits briefly for a layout that a row names but the local control state lacks so far."""
+        """Waits briefly for this node to receive the layout that the block's row names."""
         until = min(deadline, self.clock.monotonic() + LAYOUT_SECONDS)
         is_known = False
         while not is_known and self.clock.monotonic() < until:

@@ -33,7 +33,7 @@ _BAD = metrics.counter(
 
 @frozen
 class Report:
-    """A report that some of a block's fragments are missing or corrupt on the devices that its row lists."""
+    """A report that some of a block's fragments are missing or corrupt on the devices that should hold them."""
 
     block: StoredBlock
     owner: Owner

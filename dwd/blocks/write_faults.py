@@ -1,7 +1,8 @@
 """Remembers the devices that recently failed a write.
 
-If a scheme needs every device, a write that finds one full or unresponsive restarts with a scheme of fewer fragments.
-The fault is remembered briefly, so that not every write pays for discovering it.
+Some redundancy schemes need every device of the cluster. If one device is full or unresponsive, such a write must
+restart with a scheme of fewer fragments. The fault is remembered briefly, so that later writes can skip the attempt
+that would fail.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""Service level objectives, and the meter with which the listeners count requests against them."""
+"""Defines service level objectives (SLOs), and counts the requests that meet or miss them."""

@@ -1,6 +1,7 @@
-"""Counts requests against the service level objectives. The meter runs for every request, and reads no clock.
+"""Counts requests against the service level objectives.
 
-Invariant: its size depends on the objectives alone, however many buckets there are.
+The meter runs for every request, so it must be cheap. It never reads a clock: the caller passes in each duration.
+Invariant: the meter's memory use depends only on the objectives, and does not grow with the number of buckets.
 """
 
 from __future__ import annotations

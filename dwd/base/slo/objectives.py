@@ -1,4 +1,4 @@
-"""Defines service level objectives and each tier's defaults."""
+"""Defines service level objectives, and the default objectives of each customer tier."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Declares input fields and their rules once, both for validating API requests and for explaining the rules.
 
-A field is declared at module level beside the code that reads it, as metrics are. `dwctl validate` finds all of them
-here, whichever package they belong to.
+Declare each field at module level, beside the code that reads it. Fields are registered in this module, so `dwctl
+validate` can list the fields of all packages.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Limits each caller's request rate with a token bucket.
 
-Only callers whose bucket is not full are tracked, up to CALLERS_MAX. Beyond that, the least recent caller is evicted,
-which refills its bucket.
+Only callers whose token bucket is not full are tracked, up to CALLERS_MAX of them. Beyond that, the least recent caller
+is forgotten, so its next request starts with a full bucket.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Detects a content type from the first bytes, and checks it against the declared type.
 
-Most formats begin with a signature. If the declared or the detected type has one, the two must agree. Otherwise only
-text and binary data are distinguished.
-
+Most file formats begin with a signature (magic bytes). If the declared or the detected type has a signature, the two
+types must agree. Otherwise the check only distinguishes text from binary data.
 Source: WHATWG "MIME Sniffing", sections 5 to 7; the format specifications for types that browsers do not know.
 """
 

@@ -1,8 +1,10 @@
 """A device's circuit breaker. After consecutive failures the device is avoided, until a trial request succeeds.
 
-    CLOSED --5 failures in a row--> OPEN --30 s--> one request is let through: HALF_OPEN
-    HALF_OPEN --it succeeded--> CLOSED          HALF_OPEN --it failed--> OPEN again
-    HALF_OPEN --its caller went away--> OPEN, and the next request is the trial
+    CLOSED    -> OPEN        after 5 failures in a row
+    OPEN      -> HALF_OPEN   after 30 s, when one trial request is let through
+    HALF_OPEN -> CLOSED      if the trial succeeds
+    HALF_OPEN -> OPEN        if the trial fails
+    HALF_OPEN -> OPEN        if the caller abandons the trial; the next request then becomes the trial
 
 An open breaker is advisory. Without an alternative the device is used anyway, and a success closes the breaker.
 Source: Nygard, "Release It!", 2007.

@@ -1,6 +1,6 @@
-"""Devices: this node's disks and the fragments stored on them.
+"""Manages this node's disks (devices) and the fragments stored on them.
 
-It stores fragments in indexed volumes, verifies them on every read, scrubs them, and reserves free space. Requests
-enter through `service.LocalFragments`, which implements `fragments.NodeFragments`. I/O uses `dwd.runtime.files`.
-This package knows neither objects nor where blocks are placed in the cluster.
+The package stores fragments in append-only files called volumes, verifies them on every read, scrubs them, and reserves
+free space. The entry point is `service.LocalFragments`, which implements `fragments.Fragments`. All I/O goes through
+`dwd.runtime.files`. The package knows nothing about objects, or about where blocks are placed in the cluster.
 """

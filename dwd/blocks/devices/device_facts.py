@@ -49,9 +49,10 @@ class DeviceStats:
 
 @frozen
 class DeviceOptions:
-    """A device's settings. A read-only device's index is copied to `scratch`. `vfs` is passed to FragmentIndex.
+    """A device's settings.
 
-    The sizes are maximums, and small devices use less (`dwd.blocks.devices.volumes.sizes`).
+    `scratch` is the directory to which a read-only device's index is copied. `vfs` is passed to FragmentIndex. The
+    sizes are upper limits, and small devices use less (`dwd.blocks.devices.volumes.sizes`).
     """
 
     scratch: Path | None = None

@@ -1,10 +1,12 @@
 """Makes a device reject writes that use a retired layout.
 
-Each shard also has a fence (`FenceLayouts`), which keeps data readable by rejecting new references to a retired layout.
-The device's fence prevents writing fragments that no row could ever reference.
+A layout is a numbered version (epoch) of the table that assigns blocks to devices. A fence is the oldest epoch that
+writes may still use. Each metadata shard has a fence too (`FenceLayouts`), and refuses to commit a block that uses an
+older layout. The shard's fence is what keeps data readable. The device's fence avoids storing fragments that could
+never be committed.
 
-The fence is stored in `fence.json` as {"epoch": N}. A damaged file is ignored, because the control group sets the epoch
-again.
+The device's fence is stored in `fence.json` as {"epoch": N}. A damaged file is ignored. The "blocks.fence" worker soon
+sets the fence again, from the control group's list of layouts.
 """
 
 from __future__ import annotations
@@ -24,7 +26,7 @@ _log = structlog.get_logger("dwd.blocks")
 
 
 class Fence:
-    """One device's fence. `epoch` is the oldest layout that writes may use. Its file access blocks."""
+    """One device's fence: `epoch` is the oldest layout that writes may use. `load` and `raise_to` do blocking I/O."""
 
     def __init__(self, files: Files, directory: Path) -> None:
         self.epoch = LayoutEpoch(0)

@@ -1,7 +1,7 @@
 """The interface for fragment operations on any device in the cluster, local or remote.
 
-Implementations: `LocalFragments` (dwd.blocks.devices.service) on the node that has the device, `RemoteFragments`
-(dwd.blocks.rpc) over the wire, `FragmentRouter` in front of both.
+`LocalFragments` (dwd.blocks.devices.service) serves this node's devices, and `RemoteFragments` (dwd.blocks.rpc) calls
+other nodes. `FragmentRouter` passes each operation to whichever of the two can reach the device.
 """
 
 from __future__ import annotations

@@ -80,7 +80,7 @@ class DeviceHost:
 
 
 def _log_failure(device: DeviceId, error: DwError) -> None:
-    """Logs a device failure. The announcer reports it to the control group."""
+    """Logs a device failure. `AnnounceWorker` separately reports it to the control group."""
     _log.error("device failed", device=hex_id(device), code=error.code, error=error.message)
 
 

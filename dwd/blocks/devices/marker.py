@@ -1,10 +1,11 @@
 """Manages the marker file that makes a directory a device, and the lock on that directory.
 
     dwd-device.json    {"format": 1, "cluster": id, "device": hex id, "journal": hex of the id in every volume's header}
-    lock               flocked by the daemon that uses it
+    lock               locked with flock by the daemon that uses the device
 
-Hazard: an unmounted disk leaves an empty directory behind. Writing there would fill the root disk and lose the data
-once the mount comes back, so a missing marker means *failed*; only `format_device`, called on purpose, makes one.
+Hazard: an unmounted disk leaves an empty directory behind. Writing there would fill the root disk, and the data would
+be hidden once the disk is mounted again. A device without a marker file therefore counts as failed. Only an explicit
+call to `format_device` creates a marker.
 """
 
 from __future__ import annotations

@@ -1,14 +1,16 @@
 """Throttles repair on each local device, using a token bucket and feedback from client latency.
 
-Throttling happens at the disk, so repairs from all shard leaders share one budget, and clients of every node count. In
-"auto" mode the rate follows additive increase and multiplicative decrease. It grows while client p99 latency is below
-twice its baseline and the event loop is not lagging, and otherwise shrinks. When clients return after an idle period,
-repair slows immediately and the baseline is measured again. Without clients, repair runs at the ceiling.
+The throttle runs on the node that has the disk. Repairs from all shard leaders therefore share one budget, and the
+throttle sees the latency of client requests from every node.
 
-Blocks that one more loss would make unreadable have their own bucket. Feedback never slows it below a quarter of the
-ceiling, because data loss is worse than latency.
+In "auto" mode the rate follows additive increase and multiplicative decrease. It grows while the clients' p99 latency
+is below twice its baseline and the event loop is not lagging. Otherwise it shrinks. When clients return after an idle
+period, repair slows immediately and the baseline is measured again. Without clients, repair runs at its maximum rate.
 
-Source: the control law is TCP's (Jacobson 1988); a rate in bytes, and a floor, as in Ceph's and MinIO's healers.
+Urgent repairs, for blocks that one more loss would make unreadable, have their own token bucket. Feedback never slows
+them below a quarter of the maximum rate, because data loss is worse than latency.
+
+Source: the rate control is TCP's (Jacobson 1988). As in Ceph and MinIO, the rate is in bytes and has a minimum.
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
 """Erases the deleted fragments of given buckets from a device, by compacting the volumes that contain them.
 
-The first request for a purge's progress starts it, and the "blocks.compaction" worker runs it. Its position is saved on
-the device, because scanning a large one may span restarts.
+This operation is called a purge. It starts when a caller first asks for its progress, and the "blocks.compaction"
+worker runs it. Its position is saved on the device, so the scan of a large device resumes after a restart.
 
-A purge also detects orphans, which are fragments of those buckets whose blocks no shard references. It does not delete
-them. An interrupted rewrite or profile change can leave such a block. Ordinary writes and deletes also briefly have
-blocks without rows, so only a lasting orphan counts.
+A purge also detects orphans in those buckets, but does not delete them. An orphan is a fragment whose block has no row
+in any metadata shard. An interrupted rewrite or profile change can leave orphans. During an ordinary write or delete, a
+block also briefly has no row. A fragment therefore counts as an orphan only if its row stays absent for some time.
 """
 
 from __future__ import annotations

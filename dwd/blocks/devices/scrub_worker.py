@@ -1,7 +1,7 @@
 """Scrubs this node's devices on schedule, at the rate needed to finish each pass in time.
 
-Client latency throttles scrubbing (dwd.blocks.devices.pacing). A pass that an operator requested runs as fast as that
-throttle allows, or optionally at full speed.
+Scrubbing slows down when client latency rises (dwd.blocks.devices.pacing). A pass that an operator requested runs as
+fast as that throttle allows. The operator can also ask for full speed, which bypasses the throttle.
 """
 
 from __future__ import annotations

@@ -1,17 +1,18 @@
 """Reads and verifies every fragment on a device, to find corruption before a client needs the data.
 
-Fragments are read in disk order. The page cache is dropped around each read,
-so the disk itself is verified and clients' cached data is not evicted. Every page is checked against its
-checksum, and every header against the index. Failures go to `BadFragments`. An inconsistent index is
-rebuilt from the volumes.
+Fragments are read in disk order. Each fragment is dropped from the page cache before and after it is read. The scrub
+thus verifies the disk itself, and does not evict clients' cached data. Every page is checked against its checksum, and
+every header against the index. Corrupt fragments are queued in `BadFragments`. An inconsistent index is rebuilt from
+the volumes.
 
-Compaction moves fragments past the end of a pass only after it verified them, so no fragment goes unchecked.
+Compaction may move a fragment to a position that the running scrub will not visit. Compaction verifies every fragment
+that it moves, so no fragment goes unchecked.
 
-    scrub.json on the device: {"format": 1, "current": {...}, "last": {...}}
-    (dwd.blocks.devices.core.scrub_schedule.Pass)
+Progress is saved in scrub.json on the device, as {"format": 1, "current": {...}, "last": {...}}. `current` and `last`
+each hold a `dwd.blocks.devices.core.scrub_schedule.Pass`.
 
-Source: latent errors are found by reading (Bairavasundaram et al. 2007, "An Analysis of Latent Sector Errors in Disk
-Drives"); most show in the first scrub after they arise.
+Source: Bairavasundaram et al. 2007, "An Analysis of Latent Sector Errors in Disk Drives". Latent errors are found only
+by reading, and most show in the first scrub after they arise.
 """
 
 from __future__ import annotations

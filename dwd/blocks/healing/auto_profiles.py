@@ -29,7 +29,8 @@ from dwd.meta.view import ControlView
 CONVERSION_VERSION = 20
 """The first cluster version that converts a block even if the layout still has enough devices for its scheme.
 
-Earlier versions leave such blocks alone, because an upgrade waits for repair at every node.
+Earlier versions leave such blocks alone. A rolling upgrade waits at every node for repairs to finish, so conversions
+would delay it.
 """
 
 

@@ -1,8 +1,8 @@
 """Tells repair about the corrupt fragments that a scrub or compaction found on this node.
 
-Only a fragment's key is reliable, because its header may be the corrupt part. So every shard is asked for a row that
-refers to the fragment. The fragment is marked as missing in that row, so repair finds it even if this node fails. A
-corrupt fragment that no shard refers to is deleted.
+A fragment's header names its object, but the header may be the corrupt part. The worker therefore cannot tell which
+metadata shard has the block's row, and asks every shard. It marks the fragment as missing in that row, so the repair
+happens even if this node fails. A corrupt fragment that no shard refers to is deleted.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Updates the rows of many healed blocks in one command."""
+"""Updates the metadata rows of many repaired blocks with a single command to their shard."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ SINGLES_AT_ONCE = 32
 async def update_rows(
     catalogue: BlockCatalogue, group: GroupId, updates: Sequence[UpdateBlock], *, deadline: float
 ) -> list[DwError | None]:
-    """Updates block rows by compare-and-swap. Returns, for each update, None or the error that `update_block` would
-    raise.
+    """Updates block rows by compare-and-swap, and returns None or an error for each update.
 
-    One command applies the updates up to the first rejected one. The rest are sent individually to get each error. An
-    update that may have been applied is never resent, because the row may since have returned to its old value.
+    The errors are those that `update_block` would raise. One command applies the updates up to the first rejected one.
+    The rest are sent individually, so that each gets its own error. An update that may have been applied is never
+    resent. The row may since have returned to its old value, and the update would then apply twice.
     """
 
     async def update_row(update: UpdateBlock) -> DwError | None:

@@ -1,11 +1,12 @@
 """Compacts bundles when less than half of their data is live.
 
-A bundle is a block that several small objects share, and those objects are its members. An object that changed its
-storage class gets its own block. A daily pass also rewrites bundles that are 1/8 or more dead, which copies at most 7
-bytes to free one.
+A bundle is a block that several small objects share, and those objects are its members. Compaction copies the live
+members into a new block. A member whose storage class has changed is moved into a block of its own. A daily pass also
+compacts bundles that are at least 1/8 dead, so it copies at most 7 bytes for each byte freed.
 
-The new block is durable before it is committed, and the shard rejects it if a member was deleted meanwhile. The old
-block is garbage-collected once it has no members. Readers with a stale row reload it (`dwd.objects.read`).
+The new block is made durable before it is committed. The metadata shard rejects the commit if a member was deleted
+meanwhile. The old block is garbage-collected once it has no members. A reader that still uses the old block then
+reloads the object's metadata (`dwd.objects.read`).
 """
 
 from __future__ import annotations

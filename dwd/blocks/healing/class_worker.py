@@ -1,7 +1,8 @@
 """Re-encodes blocks when their objects move to another storage class.
 
-The shard lists these blocks (dwd.meta.core.shard.classes). They stay readable, and concurrent reads, deletes and
-repairs are unaffected (dwd.blocks.healing.reencode). If a class has a remote tier, its blocks go there.
+Each metadata shard keeps a list of the blocks that are waiting for this (dwd.meta.core.shard.classes). The blocks stay
+readable, and concurrent reads, deletes and repairs are unaffected (dwd.blocks.healing.reencode). If the new class is
+stored in a remote tier (another S3 server), the blocks are moved there.
 """
 
 from __future__ import annotations

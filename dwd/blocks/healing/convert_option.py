@@ -1,6 +1,7 @@
-"""Keeps a bucket's auto-convert setting in step with the `convert` option of a `bucket.profile` job.
+"""Updates a bucket's auto-convert setting to match the `convert` option of a `bucket.profile` job.
 
-Repair reads that setting, so it does not convert the blocks that the job was told to leave alone.
+Background repair also converts blocks to new profiles, unless this setting is off. A job that is told not to convert
+existing blocks therefore turns the setting off, so that repair leaves those blocks alone too.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Re-encodes the blocks of buckets with the `auto` profile, within each device's repair rate limit.
 
-Invariant: the row changes only after every new fragment is on its assigned device and has been read back. There are no
-substitutes, so a conversion during an outage cannot leave a block less protected.
+Invariant: a block's metadata row changes only after every new fragment is on its assigned device and has been read
+back. Unlike a client write, a conversion never uses a substitute for a device that is down. A conversion during an
+outage therefore cannot leave a block less protected.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The counts from a scan of the block rows: block health, pending work, and moves from and to each device."""
+"""Holds the totals from a scan of block metadata: block health, pending repairs, and fragment moves per device."""
 
 from __future__ import annotations
 
@@ -22,8 +22,9 @@ EXPOSED_MAX = 10_000
 class HealthCounts:
     """The numbers of degraded and at-risk blocks.
 
-    A `degraded` block has a missing or handed-off fragment. A block is `at_risk` if losing one more node makes it
-    unreadable. If the layout never tolerated the loss of a node, one more device counts instead.
+    A `degraded` block has a fragment that is missing, unreachable, or on a substitute device. A block is `at_risk` if
+    losing one more node would make it unreadable. If the layout never tolerated the loss of a node, the test is the
+    loss of one more device.
     """
 
     degraded: int = 0

@@ -1,7 +1,8 @@
-"""Counts the blocks that remain on given devices, over all shards. This shows a drain's progress and completion.
+"""Counts the blocks that remain on given devices, to show a drain's progress and completion.
 
-Each shard's leader counts its own rows. A large cluster is estimated from a sample, but zero is always exact.
-A count costs almost nothing once no row uses a layout that includes the devices.
+The leader of each metadata shard counts that shard's blocks. In a large cluster the total is estimated from a sample.
+An estimate of zero is confirmed by a full count, so a result of zero is always exact. Counting is almost free once no
+block uses a layout that includes the devices.
 """
 
 from __future__ import annotations

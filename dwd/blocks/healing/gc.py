@@ -1,6 +1,7 @@
 """Garbage-collects the fragments of unreferenced blocks and of failed writes.
 
-Blocks in remote tiers are collected too. Their row stays until the tier confirms that the block is gone.
+Blocks in remote tiers (other S3 servers) are collected too. Such a block keeps its metadata row until the remote server
+confirms the deletion.
 """
 
 from __future__ import annotations
@@ -70,8 +71,8 @@ class GcOptions:
 class GcWorker:
     """Deletes the fragments, and then the rows, of unreferenced blocks in the shards that this node leads.
 
-    A row stays until every device that may hold something has answered or is lost for good; devices that have answered
-    are not asked again.
+    A row is kept until every device that may hold one of its fragments has confirmed the deletion or is declared lost.
+    Devices that have confirmed are not asked again.
     """
 
     name = "blocks.gc"

@@ -1,6 +1,7 @@
 """A bounded priority queue of repairs for the shards that this node leads, with one entry per block.
 
-The queue remembers which shards lost entries for lack of room. The background scan finds those blocks again.
+When the queue is full, it drops entries and records which shards they belonged to. A background scan of those shards
+later queues the dropped blocks again.
 """
 
 from __future__ import annotations

@@ -1,7 +1,10 @@
 """Tracks which redundancy schemes each bucket uses, in the shards that this node leads.
 
-It reads the shards' counters, never block rows. The counters ignore storage classes, so they only identify candidates
-for conversion. A background row scan then exempts the candidates whose storage class needs no stronger scheme.
+Each shard counts its blocks by bucket and scheme. This module reads only those counters, never individual blocks.
+Blocks whose scheme is weaker than their bucket requires are *candidates* for conversion.
+
+The counters ignore storage classes, and a block's class may allow the weaker scheme. A background scan of the blocks
+finds such candidates and marks them as *exempt*.
 """
 
 from __future__ import annotations

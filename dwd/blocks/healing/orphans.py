@@ -1,22 +1,24 @@
-"""Removes fragments from this node's devices after proving that no row references them.
+"""Removes fragments from this node's devices after proving that no block's metadata row references them.
 
-An *orphan* belongs to a block that does not exist. A *stray* belongs to a block whose row lists other devices, for
-example after a node that was declared lost returns.
+An *orphan* is a fragment of a block that does not exist. A *stray* is a fragment of a block whose row lists other
+devices. Strays appear, for example, when a node returns after it was declared lost.
 
-The proof is two linearizable reads, one grace period apart, from the shard that now owns the key. If neither references
-this copy, no row ever will, because the shard enforces two rules.
+The proof is two linearizable reads, one grace period apart, from the metadata shard that now owns the object's key. If
+neither read finds a reference to this copy, no row will ever reference it. That is because the shard enforces two
+rules:
+* A block must be committed within half a grace period of the time in its id (meta.block_too_old). The exception is a
+  block that is already in an upload's block list.
+* A row may gain a new fragment location only if the copy was written for that change, at most half a grace period
+  earlier (meta.repair_too_old).
 
-First, a block must be committed within half the grace period of its id's creation (meta.block_too_old), unless an
-upload's list already has it. Second, a row gains a location only with a copy written for that change, at most half the
-grace period earlier (meta.repair_too_old). So a copy that existed at the first read is referenced by the second, or
-never.
+So a copy that existed at the first read is either referenced by the second read, or never. A stray is removed only if
+it has not been rewritten since the first read, and its block has all its fragments elsewhere.
 
-A stray is removed only if it is still the same copy, and all fragments that its row needs are in place.
+The grace period and both rules are measured with the timestamps in the shard's Raft log, so no clock jump can shorten
+the period. The results of the first read are saved until the second (`dwd.runtime.passes`).
 
-The grace period is measured by the stamps in the shard's log, which also enforce those rules. So no clock jump can
-shorten it. First results are saved as notes of the device's pass (`dwd.runtime.passes`).
-
-Hazard: a writer's clock must not be ahead of the shard's by more than a quarter of the grace period.
+Hazard: a writer's clock must not be ahead of the shard's by more than a quarter of the grace period. Otherwise its
+block ids look too recent, and the shard could commit a block whose fragments were already removed.
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
-"""Checks that devices hold the fragments that the rows list, and marks absent fragments as missing.
+"""Checks that devices hold the fragments that the blocks' metadata rows list, and marks absent ones as missing.
 
 A device can return with less data, for example from an old disk image or with damaged volumes. Reads might not notice
-for a long time, so each shard leader checks during its scan (`dwd.blocks.healing.walker`). It checks after a device or
-node comes up, after becoming leader, and daily. Repair then rebuilds what is missing. Large shards resume their passes
-after a restart (`dwd.blocks.healing.presence_passes`).
+for a long time, so each shard leader checks while it scans its rows (`dwd.blocks.healing.walker`). The check runs after
+a device or node comes up, after a leader change, and daily. Repair then rebuilds what is missing. In a large shard, the
+check resumes after a restart (`dwd.blocks.healing.presence_passes`).
 
-The check uses only the devices' indexes. Fragments are read only to salvage an unreadable block.
+The check uses only the devices' indexes. Fragments are read only to recover a block that is otherwise unreadable.
 """
 
 from __future__ import annotations

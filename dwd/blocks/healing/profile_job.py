@@ -1,13 +1,15 @@
-"""The `bucket.profile` job changes a bucket's policy and re-encodes its blocks while the bucket is in use.
+"""The `bucket.profile` job changes a bucket's storage policy and re-encodes its blocks while the bucket is in use.
 
-It first sets the policy in the control group. It then sends the new bucket epoch to the bucket's shards, which stops
-writes under the old policy. Blocks already written under it are accepted, marked with their target profile, and
-re-encoded later. Finally it scans all block rows and re-encodes those with another profile, at a limited rate. Inline
-objects have no blocks and are unaffected.
+1. It sets the new policy in the control group, which raises the bucket's epoch (its version number).
+2. It sends that epoch to the bucket's metadata shards, so that new writes stop using the old policy. A block that was
+already written under the old policy can still be committed, and is marked for re-encoding.
+3. It scans all the bucket's blocks, and re-encodes those with another profile at a limited rate.
 
-The job skips blocks that already match, so a runner can resume anywhere. It also skips blocks that are concurrently
-deleted, overwritten or repaired, and repeats the scan until nothing is left. Unreadable blocks do not stop the scan,
-but the job fails at the end and lists them.
+Objects stored inline in the metadata have no blocks, and are unaffected.
+
+The job skips blocks that already match, so it can safely resume from any position. It also skips blocks that are
+concurrently deleted, overwritten or repaired, and repeats the scan until nothing is left. Unreadable blocks do not stop
+the scan, but the job fails at the end and lists them.
 """
 
 from __future__ import annotations

@@ -1,12 +1,14 @@
 """Rebuilds the fragments listed in a shard leader's request (an *order*), usually on the node that will store them.
 
-A fragment whose place changes is copied from where it is. What is missing or cannot be read is decoded from the others,
-which are verified against the block's checksum. Blocks run in parallel, so a device syncs many fragments at once.
+A fragment that only moves is copied from its current device. A missing or unreadable fragment is decoded from the
+block's other fragments, which are verified against the block's checksum. Blocks are rebuilt in parallel, so a device
+syncs many fragments at once.
 
 Invariants:
-* it chooses no device, changes no row and deletes nothing, so a late or repeated order at worst leaves unused copies;
-* a fragment is reported only if it was written for this order and read back;
-* the orders of all leaders share one byte budget, and urgent orders have a separate budget.
+* This module chooses no device, changes no metadata and deletes nothing. A late or repeated order therefore leaves
+  unused copies at worst.
+* A fragment is reported as rebuilt only if it was written for this order and read back.
+* The orders of all leaders share one memory budget. Urgent orders have a separate budget.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Decides whether all data on a set of devices can be rebuilt from the other devices.
 
-Usually the layouts and the stored profiles prove it. A shard's rows are scanned only if some partition could have a
-block that cannot be rebuilt.
+The layouts and the redundancy profiles in use are usually enough to prove this. Individual blocks are examined only if
+the layout shows that some of them could be lost.
 """
 
 from __future__ import annotations

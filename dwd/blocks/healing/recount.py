@@ -1,4 +1,4 @@
-"""Queries devices for the fragments that they actually hold, without trusting rows or reports."""
+"""Asks devices which fragments they actually hold, instead of trusting the metadata or damage reports."""
 
 from __future__ import annotations
 

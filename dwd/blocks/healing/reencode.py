@@ -1,13 +1,15 @@
-"""Re-encodes a block under another profile while clients read, copy, overwrite and delete it.
+"""Re-encodes a block under another redundancy profile while clients read, copy, overwrite and delete it.
 
-The new fragments get a new block id with the current stamp. So fragments of two profiles never share an id, and the
-orphan sweep treats them like any new block. The row changes by compare-and-swap, and only after all are durable.
-From then on, references to the old block lead to the new one (dwd.meta.core.shard.blocks), and the old fragments are
-garbage. If the swap certainly failed, the new fragments are discarded. If its outcome is unknown, they are left to the
-orphan sweep.
+The new fragments get a new block id, which contains the current time. Fragments of two profiles therefore never share
+an id, and the sweep for orphaned fragments treats them like any new block.
 
-Readers that looked up the old row can read its fragments until the collector's delay ends, and then look it up again
-(dwd.objects.read).
+Once all new fragments are durable, the block's metadata row is replaced by compare-and-swap. From then on, references
+to the old block lead to the new one (dwd.meta.core.shard.blocks), and the old fragments are garbage. If the swap
+certainly failed, the new fragments are discarded. If its outcome is unknown, they are kept, and the sweep removes them
+if no row references them.
+
+A reader that has the old row can use the old fragments until garbage collection deletes them, after a delay. The reader
+then looks up the row again (dwd.objects.read).
 """
 
 from __future__ import annotations

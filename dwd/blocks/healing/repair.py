@@ -1,14 +1,14 @@
 """Restores the redundancy of blocks and moves them to the newest layout, with one procedure for both.
 
-The shard's leader plans where each fragment goes, and asks that node to rebuild the fragment
-(`dwd.blocks.healing.rebuild`). Fragments are written and read back before the row names them, the row changes by
-compare-and-swap, and only then are the old copies deleted. Each step runs once for a whole batch.
+The leader of the block's metadata shard chooses a device for each fragment, and asks the device's node to rebuild the
+fragment (`dwd.blocks.healing.rebuild`). The new fragments are written and read back. Then the block's row is updated by
+compare-and-swap, and only then are the old copies deleted. Each step runs once for a whole batch of blocks.
 
-Invariants, which make it safe to interrupt a repair or run several at once:
-* a row gains a location only after a copy was written there for that same change. No leftover copy is
-  reused, so the orphan sweep (`dwd.blocks.healing.orphans`) cannot remove one that is about to be referenced;
-* a deletion targets only the copies seen before the row changed, so newer copies are kept;
-* the shard refuses a change whose copies were written too long ago (meta.repair_too_old).
+These invariants make it safe to interrupt a repair, or to run several at once:
+* A row gains a location only after a copy was written there for that same change. A copy left over from an earlier
+  attempt is never reused, because the orphan sweep (`dwd.blocks.healing.orphans`) may be about to remove it.
+* A deletion targets only the copies seen before the row changed, so newer copies are kept.
+* The shard refuses a change whose copies were written too long ago (meta.repair_too_old).
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
 """Logs every repair and move on this node: the block, the cause, what was read and written, and the result.
 
-    heal.sqlite in the data directory: one row per attempt, but one row per block for repeated failures.
+The log is heal.sqlite in the data directory. It has one row per attempt, except that repeated failures of one block
+share a row. Its size and the age of its rows are limited. Entries are buffered in memory and written in batches, off
+the event loop. A crash loses at most the last second of entries, which is harmless because repair never depends on the
+log.
 
-The log is limited in rows and in age. Entries are buffered in memory and written in batches, off the event loop.
-A crash loses at most the last second, and nothing depends on the log.
-
-Threads: `record` runs on the event loop; `flush` and `find` run on worker threads, one at a time.
+Threads: `record` runs on the event loop. `flush` and `find` run on worker threads, one at a time.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
 """Validates untrusted documents against untrusted JSON Schemas (2020-12).
 
-The number of steps is bounded, and external references are refused. Calls enter at `schema.read_schema`.
+Validation takes a bounded number of steps, and external references are refused. The entry point is
+`schema.read_schema`.
 """

@@ -1,7 +1,7 @@
-"""A compiled JSON Schema that validates documents.
+"""Compiles a JSON Schema, and validates documents against it.
 
-It supports draft 2020-12 except anchors, dynamic references and `unevaluated…`. References must stay within the schema,
-so nothing is fetched. As in the standard, `format` is only an annotation.
+Draft 2020-12 is supported, except anchors, dynamic references, `unevaluatedItems` and `unevaluatedProperties`.
+References must stay within the schema, so nothing is fetched. As in the standard, `format` is only an annotation.
 """
 
 from __future__ import annotations

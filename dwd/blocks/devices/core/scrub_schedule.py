@@ -1,7 +1,8 @@
 """Computes when a device is scrubbed and how fast, from times that the caller passes in.
 
-A pass is spread over its period: its rate is the remaining bytes divided by the remaining time. So a device that was
-offline catches up evenly, and a nearly empty one is read one fragment at a time.
+A pass is one scrub of the whole device, and is spread over the scrub period. Its rate is the remaining bytes divided by
+the remaining time. A device that was offline therefore catches up at an even rate, and a nearly empty device is read
+very slowly.
 """
 
 from __future__ import annotations

@@ -1,12 +1,12 @@
 """Reclaims space by copying a sparse volume's live fragments to the newest volume, then deleting the sparse one.
 
-A volume is sparse if less than half of it is live. The threshold rises if a tenth of the device's data is dead, or it
-nears its reserve (`dwd.blocks.devices.volumes.sizes`). The newest volume is sealed early if it needs compacting.
+A volume is sparse if less than half of it is live. Fuller volumes are compacted too if a tenth of the device's data is
+dead, or if free space is low (`dwd.blocks.devices.volumes.sizes`). If the newest volume needs compacting, it is first
+sealed, so that appends go to a new volume.
 
 The copies are ordinary appends, and never undo a concurrent delete or overwrite. Tombstones are also copied while an
 older volume may still hold the deleted fragments. An unreadable fragment is reported and dropped, so that repair
 rebuilds it.
-
 Invariant: a volume is removed only when the index no longer references it.
 """
 
@@ -228,7 +228,10 @@ def _decode_changes(frame: FrameHeader, payload: memoryview) -> list[tuple[Fragm
 
 
 async def _append(volumes: Volumes, piece: _Piece) -> None:
-    """Appends the copies and tombstones that are still valid. The check runs on the event loop, so it cannot race."""
+    """Appends the fragment copies and tombstones, except those that a newer delete or write has made obsolete.
+
+    The check and the submission run on the event loop with no `await` between them, so no other change can intervene.
+    """
     copies = [c for c in piece.copies if not volumes.has_pending_delete(c[0])]
     tombstones = [key for key in piece.tombstones if not volumes.has_recent_write(key)]
     frames = [Frame(kind=FRAME_FRAGMENT, group=0, replica=key.index, pieces=(payload,)) for key, _, payload in copies]

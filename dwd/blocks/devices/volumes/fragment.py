@@ -1,17 +1,18 @@
 """The format of a fragment on disk and on the wire: a header, per-page checksums, then the data.
 
-Layout (big-endian), version 1; the payload of one journal frame of kind FRAGMENT:
+On disk, a fragment is the payload of one journal frame of kind FRAGMENT. Version 1 has the following big-endian layout.
+Each field is preceded by its byte offset.
 
      0 version u8 | 1 index u8 | 2 data u8 | 3 parity u8 | 4 kind u8 (0 copies, 1 Reed-Solomon) | 5 bucket length u8
      6 key length u16 | 8 block id (16) | 24 block length u32 | 28 block crc32c u32 | 32 fragment length u32
     36 partition u32 | 40 layout epoch u64
-    48 bucket, key (UTF-8) | crc32c u32 of each page of PAGE_BYTES | crc32c u32 of all before
+    48 bucket, key (UTF-8) | crc32c u32 of each page of PAGE_BYTES | crc32c u32 of all preceding bytes
        the fragment's bytes
 
-A frame of kind TOMBSTONE holds keys of 17 bytes: block id, index.
+A frame of kind TOMBSTONE lists deleted fragments, with 17 bytes for each: the block id and the fragment index.
 
-The header names the block and the scheme, so a fragment that is stale, swapped or of another block is recognised
-before its bytes are used; pages let a range read verify only what it touches.
+The header names the block and its redundancy scheme. A reader can therefore detect a stale, swapped or foreign fragment
+before it uses the data. Each page has its own checksum, so a range read verifies only the pages that it touches.
 """
 
 from __future__ import annotations

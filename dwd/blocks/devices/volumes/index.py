@@ -1,21 +1,27 @@
 """Maps each fragment of a device to its location. The index is an SQLite cache of the volumes' contents.
 
-Every change is durable in the volumes first. It is then buffered in memory and flushed here in batches, together
-with the volume position up to which the index is complete. After a crash the rest is read from the volumes.
+Every change is first made durable in the volumes. It is then buffered in memory, and flushed to the index in batches.
+Each flush stores a checkpoint: the volume position up to which the index is complete. After a crash, the changes that
+follow the checkpoint are read from the volumes.
 
-    fragments   block, idx | segment, offset, head, length       one row a fragment
-    places      index of fragments by segment and offset         a volume's fragments in disk order
+In the schema, `segment` is a volume's number, and `|` follows the primary key:
+
+    fragments   block, idx | segment, offset, head, length       one row per fragment
+    places      index on `fragments` by segment and offset       lists a volume's fragments in disk order
     volumes     segment | fragments, bytes, end                  a volume's live data; no fragment lies past `end`
-    checkpoint  journal, segment, offset, sequence               of one row
+    checkpoint  journal, segment, offset, sequence               a single row
 
-Invariants: the table never holds more than what lies before the checkpoint stored in the same transaction; `volumes`
-agrees with `fragments` (except for `end`, which never decreases).
-Opening reads a few pages, however large the index is. A damaged page is detected on use: SQLite reports it or
-a row is invalid, and IndexDamaged tells the device to rebuild the index. A row that points somewhere else is
-detected by the reader, because fragments are self-describing.
+Opening reads only a few pages, however large the index is, so a damaged page is detected only when it is used. SQLite
+then reports an error or returns an invalid row, and IndexDamaged tells the device to rebuild the index. A row with a
+wrong location is detected when the fragment is read, because each fragment's header identifies it.
+
+Invariants:
+* A checkpoint is stored in the same transaction as the last change that it covers, so it is never ahead of the rows.
+* `volumes` agrees with `fragments`, except that `end` never decreases.
+
 Threads: `find`, `flush` and the scans run on worker threads, one at a time.
-Hazard: apsw holds the interpreter lock while it closes a connection or leaves `with connection`. Neither may write,
-or a hung disk stops every thread of the process.
+Hazard: apsw holds the interpreter lock while it closes a connection or leaves `with connection`. Neither operation may
+write to disk, because a hung disk would then stop every thread of the process.
 """
 
 from __future__ import annotations

@@ -1,9 +1,10 @@
 """Searches the volumes of a device for deleted fragments of some buckets, so that compaction can remove their bytes.
 
-The index forgets a fragment when it is deleted, so the volumes themselves are read. The search goes by the owner in
-each fragment's head. It therefore also finds earlier copies, and blocks that a rewrite or a new profile has replaced.
+The index has no record of deleted fragments, so the search reads the volumes themselves. It matches the bucket name in
+each fragment's header. It therefore also finds earlier copies, and blocks that a rewrite or a new profile has replaced.
 
-Invariant: a volume is done only once it is fully read without a match, or is removed. Damage counts as a match.
+Invariant: the search moves past a volume only after reading all of it without a match, or after the volume is removed.
+A damaged range could hide a deleted fragment, so it counts as a match.
 """
 
 from __future__ import annotations

@@ -1,12 +1,13 @@
 """Scales the volume size, allocation step and reserved space to the size of a device.
 
-Compaction frees space, but must copy a volume's live fragments before it deletes the volume. So some space is reserved
-for it; repair has a share that clients cannot use, so that healing goes on while a device is full for them:
+Compaction frees space, but must copy a volume's live fragments before it deletes the volume. Some space is therefore
+reserved for compaction. More is reserved for repair, so that repair continues on a device that is too full for client
+writes. The space is divided like this:
 
     0 ........ for clients ........ | for repair | for compaction, deletions, the index |
 
-A small device gets small volumes, such as 16 MiB on 128 MiB. Otherwise the compaction reserve and the volume being
-written would take up most of it.
+A small device gets small volumes, such as 16 MiB volumes on a 128 MiB device. Otherwise the compaction reserve and the
+volume being written would take up most of the device.
 """
 
 from __future__ import annotations
