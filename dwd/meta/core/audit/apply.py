@@ -1,7 +1,10 @@
-"""Applies the commands of the `audit` group.
+"""Applies the commands of the Raft group `audit`, which stores the audit log as a hash chain of records.
+
+Consecutive records are stored together in one row, a chunk. Consecutive chunks share one entry in the search index, a
+span. Consecutive spans are covered by one Merkle root.
 
 Invariants:
-* each chunk is in one span (a search index unit), and each span is under one Merkle root, so trimming splits neither;
+* each chunk is in one span, and each span is under one root, so deleting old records never splits a chunk or a span;
 * the records under one root were all appended in the same hour.
 """
 

@@ -1,8 +1,12 @@
-"""The encoding of audit records in rows and in answers. Numbers are big-endian.
+"""Encodes audit records for storage and for query answers.
 
-events of a chunk   u32 length | event, for each
-terms of a span     u32 CRC-32 of a text, for each text that the span's events have in a field of `INDEXED`
-packed records      u64 sequence | u64 stamp | u64 node | 32 bytes previous | 32 bytes hash | u32 length | event
+A chunk is a run of consecutive records that are stored in one row. A span is a run of chunks that share one entry in
+the search index. Numbers are big-endian.
+
+    a chunk          for each event: u32 length | event
+    a span's terms   for each distinct value of its events' `INDEXED` fields: u32 CRC-32 of the value
+    an answer        for each record:
+                     u64 sequence | u64 stamp | u64 node | 32 bytes previous hash | 32 bytes hash | u32 length | event
 """
 
 from __future__ import annotations

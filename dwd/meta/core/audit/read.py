@@ -1,7 +1,8 @@
 """Answers queries about the audit log, whose records are stored in hash-chained batches (chunks).
 
 Invariants:
-* a record is returned only after the hash of its whole chunk has matched the hash in the next row;
+* a record is returned only after its whole chunk is verified. The chunk's last hash must match the one stored with the
+  next chunk, or with the head of the log;
 * the end of a result page depends only on the query and the records, so the answers of replicas can be compared.
 """
 

@@ -1,8 +1,10 @@
-"""Stores the certificate authorities (CAs) that are trusted but do not sign. During a CA rotation, these are the staged
-new CA and the old CAs.
+"""Stores the certificate authorities (CAs) that are trusted but do not sign certificates.
 
-The signing CA is in the cluster's row. The keyring is not rotated while a new CA is staged, so that CA's key stays
-encrypted with the current version. The keys of old CAs are not kept.
+These exist during a CA rotation: the new CA that is staged to sign next, and the old CAs. The signing CA is stored in
+the table `cluster` instead.
+
+The private key of a staged CA is encrypted with the cluster keyring. Keyring rotation is refused while a CA is staged,
+so that key never needs re-encrypting. The private keys of old CAs are not kept.
 """
 
 from __future__ import annotations
@@ -20,7 +22,7 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At, Reader, Tx, has_table
 
 BESIDE_MAX = 6
-"""The maximum number of CAs besides the signing one. `dwd.net.pki.trust` accepts two more."""
+"""The maximum number of CAs besides the signing one. The limit in `dwd.net.pki.trust` is higher by two."""
 _NAME = re.compile(r"[0-9a-f]{16}")
 
 

@@ -1,4 +1,4 @@
-"""Declares whether backups include a control group table or a kind of record, and if not, why."""
+"""Types that declare whether backups include a control group table or a kind of record, and if not, why."""
 
 from __future__ import annotations
 

@@ -122,10 +122,11 @@ def _check_at_rest(control: Control, at_rest: AtRest) -> None:
 
 
 def begin_delete_bucket(control: Control, command: BeginDeleteBucket, at: At) -> Receipt:
-    """Marks a bucket as being deleted, under a new epoch.
+    """Marks a bucket as being deleted, and gives it a new epoch.
 
-    The epoch lets shards block every write based on the earlier state. It also stops a late unseal command from a
-    canceled deletion from reopening the bucket.
+    Every write carries the bucket epoch that its sender read, so shards can reject writes from before the deletion
+    began. Shards also ignore an UnsealBucket with an older epoch. So a delayed one, from an earlier deletion that was
+    canceled, cannot reopen the bucket.
     """
     if command.epoch:
         _require_deleting(control, command.name, command.epoch)

@@ -331,10 +331,10 @@ class SetAccessKeyState:
 
 @frozen
 class ChangeIam:
-    """Creates the access key `key`, if given, and applies the IAM edits in order. Both happen atomically, so that a key
-    never exists without its restrictions.
+    """Applies the IAM edits in order, after creating the access key `key` if one is given.
 
-    Refused: NotFound iam.not_found; AlreadyExists iam.exists; Conflict iam.in_use; Busy iam.limit; as CreateAccessKey.
+    Both happen atomically, so that a key never exists without its restrictions. Refused: NotFound iam.not_found;
+    AlreadyExists iam.exists; Conflict iam.in_use; Busy iam.limit; any error of CreateAccessKey.
     """
 
     edits: tuple[IamEdit, ...]
@@ -520,7 +520,7 @@ KeyCommand = CreateNamedKey | SetNamedKeyState | RotateKeyring | RewrapBoxes | R
 # Commands about the cluster's certificate authorities. They need control group version AUTHORITIES_VERSION.
 
 AUTHORITIES_VERSION = 2
-"""The first control group version with these commands. An older binary must never receive them."""
+"""The first control group version with the CA rotation commands. An older binary must never receive them."""
 
 
 @frozen

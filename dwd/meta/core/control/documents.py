@@ -2,9 +2,11 @@
 
     bucket_documents   bucket, kind | document, changed
 
-The table exists from control group version 5. Documents are opaque bytes, but a bucket's row shows its versioning,
-its object lock, and when its content rules changed. Documents are deleted with the bucket, except its classification
-(`dwd.meta.core.control.protections`).
+The table exists from control group version 5. Most documents are opaque bytes here. Three kinds are also reported in
+`BucketRow`: versioning, object lock, and content rules (only the time of their last change).
+
+Documents are deleted with the bucket. Only its classification (data labels, retention periods and legal holds) is kept
+elsewhere, by `dwd.meta.core.control.protections`.
 """
 
 from __future__ import annotations

@@ -216,7 +216,7 @@ def apply_job_request(control: Control, command: AskJob, at: At) -> Receipt:
 
 
 def check_fence(control: Control, fence: Fence) -> None:
-    """Raises Conflict job.fenced unless the job is run under exactly this epoch."""
+    """Raises Conflict job.fenced unless a node holds the job's lease with exactly the epoch in `fence`."""
     row = control.tx.row("SELECT epoch, state, runner FROM jobs WHERE job = ?", (fence.job,))
     if row is None or row[1] in OVER:
         raise make_fenced_error(fence, 0)

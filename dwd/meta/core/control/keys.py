@@ -1,8 +1,12 @@
-"""Stores named keys, and rotates the keyring that encrypts the cluster's secrets (boxes).
+"""Stores named (KMS-style) encryption keys, and rotates the keyring that encrypts the cluster's secrets.
 
-After RotateKeyring, every secret in a command must use the new keyring version. So once all stored secrets are
-re-encrypted, no secret with an old version can appear again. RetireKeys can then safely drop the old versions, and it
-checks the secrets once more. Object data is protected by bucket keys and named keys, and is never rewritten.
+An encrypted secret is called a box. A rotation has three steps:
+
+1. RotateKeyring adds a keyring version. From then on, every secret in a command must use that version.
+2. RewrapBoxes re-encrypts the stored secrets. Because of step 1, no secret with an old version can appear again.
+3. RetireKeys checks that no stored secret uses an old version, and drops the old versions.
+
+A rotation never rewrites object data. That data depends on bucket keys and named keys, which are only re-encrypted.
 """
 
 from __future__ import annotations

@@ -1,13 +1,14 @@
 """Stores the operators who may call the admin service.
 
-The table exists from control group version 4. Before that, every operator certificate from the cluster's CA is an
-admin's.
+The table exists from control group version 4. Before that, every operator certificate from the cluster's CA has the
+admin role.
 
-`dwd init` creates the first operator's certificate before the cluster exists. The first run stores its key and expiry
-in a setting, which the upgrade turns into a row. Older clusters lack that setting, so any certificate with that name is
-accepted until the first renewal records the key.
+`dwd init` creates the first operator's certificate before the cluster exists. When the daemon creates the cluster, it
+stores that certificate's key digest and expiry in FOUNDER_SETTING. The upgrade to version 4 turns this setting into an
+operator row. Older clusters lack the setting. They accept any certificate with the first operator's name, until its
+first renewal records the key.
 
-Invariant: once an enabled admin with an unexpired certificate exists, no command removes the last one.
+Invariant: once an enabled admin with an unexpired certificate exists, no command removes the last such admin.
 """
 
 from __future__ import annotations

@@ -2,7 +2,10 @@
 
     quotas   holder, name | bytes, objects
 
-A quota is deleted with its bucket or user. A quota across all regions is part of its holder's replicated state.
+`holder` says whether `name` is a bucket or a user. A quota is deleted with its bucket or user.
+
+This table has only the quotas for this region. A quota across all regions is stored with the replicated state of its
+bucket or user (`dwd.meta.core.control.replication.accounts`).
 """
 
 from __future__ import annotations

@@ -1,8 +1,11 @@
-"""Tracks the shard splits and merges in progress.
+"""Tracks the shard splits and merges (reshardings) in progress.
 
-Every command except BeginResharding does nothing for a split or merge that has ended.
+A command that arrives after its resharding has ended does nothing. The exception is BeginResharding, which starts a new
+one.
 
-Invariants: a shard is part of at most one resharding. A group ID is never reused, and its key range is fixed.
+Invariants:
+* a shard is part of at most one resharding;
+* a shard's group ID is never reused, and its key range never changes.
 """
 
 from __future__ import annotations

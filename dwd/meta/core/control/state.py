@@ -1,4 +1,8 @@
-"""State shared by the control group's commands: the transaction, and the cached parts that a batch changed."""
+"""The state that the control group's commands share while a batch of log entries is applied.
+
+It holds the database transaction. It also tracks which parts of the data changed, so that readers can refresh their
+caches.
+"""
 
 from __future__ import annotations
 

@@ -57,7 +57,7 @@ def store_row(tx: Tx, row: LedgerRow) -> None:
 
 
 def merge_attached_rows(tx: Tx) -> None:
-    """Merges in the migration history of the shard database attached as `other`.
+    """Merges another shard's migration history into this one. Its database must be attached as `other`.
 
     A backfill restarts unless both shards have finished it.
     """

@@ -1,4 +1,4 @@
-"""All migrations of groups, in their order. docs/design/migrations.md says how to add one."""
+"""The ordered list of all schema migrations of Raft groups. docs/design/migrations.md says how to add one."""
 
 from __future__ import annotations
 

@@ -1,9 +1,12 @@
 """Tracks the temporary local copies of archived versions, from shard version 11 on.
 
-    restores   bucket, key, version | until      (below 0: dwd.meta.core.shard.deferred_moves)
+    restores   bucket, key, version | until
 
-From version 11 on, each new block with a storage class is marked to be moved there (dwd.meta.core.shard.blocks).
-The move is needed because the class may use a remote tier, to which uploads never write directly.
+`until` is the time at which the copy expires, in Unix milliseconds. A negative value instead marks a storage class
+change that must be retried (`dwd.meta.core.shard.deferred_moves`).
+
+Uploads never write directly to a remote tier, and a storage class may use one. So from version 11 on,
+`dwd.meta.core.shard.blocks` marks each new block outside the standard class for a later move.
 """
 
 from __future__ import annotations

@@ -1,14 +1,16 @@
 """Maintains a shard's reference-counted block rows.
 
-A row is added with its object, shared by copies, and queued for garbage collection when its last reference goes.
+A block's row is added to the table `blocks` with its object, and copies of the object share it. When its last reference
+is dropped, the row moves to the table `gc`, the garbage collection queue.
 
 Invariants:
-* a block id is in `blocks` or in `gc` or in neither, never in both, and never comes back;
-* a new block must be younger than half the orphan grace period, because otherwise the orphan collector may already
-  have deleted its fragments. Blocks that a block list holds already have rows, so they are not new;
+* a block ID is never in both `blocks` and `gc`, and never returns to `blocks` after leaving it;
+* a new block must be younger than half the orphan grace period. Otherwise the orphan collector, which deletes fragments
+  that have no row, may already have deleted its fragments. Blocks in a staged block list already have rows, so they do
+  not count as new;
 * all objects and block lists that reference a block belong to the bucket that is recorded in its fragments;
-* a re-encoded block has a new id, so fragments of two profiles never share one. Objects and lists are not rewritten:
-  they keep the original id (the block's "name"), and `renamed` says which block that is now;
+* a re-encoded block gets a new ID, so fragments of two redundancy profiles never share an ID. Objects and lists keep
+  referencing the original ID (the block's "name"). The table `renamed` maps that ID to the current one;
 * a name may instead identify a small object inside a shared block (`bundles.members`), with its own reference count.
 """
 

@@ -1,9 +1,11 @@
 """The commands of a shard, and the queries that find work for its lifecycle commands.
 
-Ids that must be unique (uploads, block lists) are chosen at random by the proposer.
+The proposer is the node that sends a command. It chooses the IDs of uploads and block lists at random, to make them
+unique.
 
-`bucket_epoch` is the bucket's epoch as the proposer read it in the control group. A shard that knows a newer epoch
-raises Conflict meta.bucket_stale (reread and retry). A bucket that is being deleted gives Busy meta.bucket_sealed.
+`bucket_epoch` is the version of the bucket's settings that the proposer read in the control group. A shard that knows a
+newer epoch raises Conflict meta.bucket_stale, and the proposer must then read the bucket again and retry. While the
+bucket is being deleted, the shard raises Busy meta.bucket_sealed.
 """
 
 from __future__ import annotations
@@ -33,7 +35,7 @@ SALT_BYTES_MAX = 32
 PART_BYTES_MIN = 5 * 1024 * 1024
 """The minimum size of every part but the last."""
 UNSEEN = LogIndex(0)
-"""The log index in a command from an earlier release, which did not record which state of the row it had read."""
+"""Stands for an unknown log index of a row's last change. Commands from earlier releases did not carry that index."""
 IMPORT_VERSION = 19
 DELETE_SEEN_VERSION = 9
 """The first shard version that supports DeleteSeen."""
@@ -392,7 +394,7 @@ class UnsealBucket:
 
 @frozen
 class HoldFence:
-    """A no-op that is sent under a job's lease, to fence off the job's earlier runners."""
+    """A no-op that delivers a job's fencing token to the shard, which then rejects the job's earlier runners."""
 
 
 @frozen

@@ -1,6 +1,6 @@
 """Remembers completed uploads, so that a client can retry after a lost response. Needs shard version 5.
 
-ExpireAbandoned deletes these rows after the same time as abandoned uploads.
+The command ExpireAbandoned deletes these records, using the same age limit as for abandoned uploads.
 """
 
 from __future__ import annotations

@@ -1,10 +1,13 @@
 """Schedules one retry of a storage class change that may have skipped some blocks.
 
-A class change skips shared blocks, and a backup's changelog may share a block only temporarily.
+A class change skips blocks that have other references. Such a reference may be temporary: the changelog for backups
+keeps the blocks of deleted versions until it is trimmed. A later retry can then move the block.
 
-The retry is stored as a row in the table `restores`, with the negated timestamp of the change as `until`. It becomes
-due once the changelog has released all data that was deleted before that time. The version then moves to its class, as
-at the end of a restore. Releases before VERSION treat the row as an expired restore, and remove it.
+The retry is stored as a row in the table `restores`. Its `until` column holds the negated timestamp of the class
+change. The retry becomes due once the changelog has released all data that was deleted before that time. It is then
+handled like an expired restore, which also moves a version's blocks to the version's class.
+
+Releases that do not support shard version 19 treat the row as an expired restore, and remove it.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
-"""Deletes expired versions, abandoned lists and uploads, and old completion records and tombstones.
+"""Deletes expired versions, abandoned block lists and uploads, old records of completed uploads, and old tombstones.
 
-Hazard: clients may write, delete or lock between the scan and the command. A noncurrent version becomes the latest
-again if the newer one is deleted, so newer versions are counted again here.
+Hazard: a lifecycle scan selects the versions to expire, and clients may write, delete or lock them before the command
+is applied. For example, a noncurrent version becomes the latest again if the newer one is deleted. So each version is
+checked again here, including its number of newer versions.
 """
 
 from __future__ import annotations

@@ -1,10 +1,12 @@
 """Checks and stores the fencing tokens of jobs, so that a shard rejects commands from stale runners.
 
-A shard stores the highest lease epoch that it has seen for each job. A finished job gets the epoch OVER.
+A job's runner is the node that holds its lease, and the fencing token is the lease's epoch. The table `fences` has the
+highest epoch that the shard has seen for each job. A finished job gets the epoch OVER, which exceeds all others.
 
-All jobs with IDs below the counter `job_floor` have finished, and their commands are rejected. Only the rows of those
-jobs are deleted, so even a very late runner is rejected. If the table has FENCES_MAX rows, new jobs must wait for
-SweepFences.
+All jobs with IDs below the counter `job_floor` have finished, and their commands are rejected without a lookup. A job's
+row is deleted only once its ID is below that counter, so even a very late command is rejected.
+
+If the table has FENCES_MAX rows, new jobs are refused until SweepFences deletes some.
 """
 
 from __future__ import annotations

@@ -1,10 +1,11 @@
-"""Counts each bucket's blocks by profile and health, from shard version 3 on.
+"""Counts each bucket's blocks by redundancy scheme and health, from shard version 3 on.
 
     bucket_blocks   bucket, profile, missing, lent | blocks
 
 `profile` is the block's redundancy scheme, and `missing` is its number of missing fragments. `lent` is 1 if any
-fragment is on a handoff device. So a bucket's recorded loss tolerance is known without scanning its blocks. Rows with a
-count of 0 are deleted.
+fragment was handed off to a device other than its assigned one. Rows with a count of 0 are deleted.
+
+The counts show how many more device losses a bucket can survive, without a scan of its blocks.
 """
 
 from __future__ import annotations

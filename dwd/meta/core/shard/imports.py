@@ -1,6 +1,7 @@
 """Imports a version from another server with its original timestamp, instead of making it the latest.
 
-Invariant: an import can replace only the null version that its proposer saw, and only if that version is unlocked.
+Invariant: the only version that an import can replace is the key's "null" version. That version must be unlocked, and
+must be the one that the command names in `Imported.replaces`.
 """
 
 from __future__ import annotations

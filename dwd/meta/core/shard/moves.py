@@ -1,8 +1,8 @@
 """Changes the storage class of versions. Their metadata changes at once, and their blocks move later.
 
-Invariant: no object is stored worse than its class promises, whatever happens to its copies. So a block that several
-objects share keeps its class. If one of those objects is restored from the archive, the block permanently gets the
-standard class.
+Invariant: changing the class of one object never moves another object's data to a worse class. Copies of an object
+share its blocks, so a class change skips every shared block. A restore from the archive is the exception: it moves
+shared blocks to the standard class, where they stay after the restore ends.
 """
 
 from __future__ import annotations

@@ -26,7 +26,7 @@ VERSION_COLUMNS = (
     "bucket, key, size, etag, stamp, changed, headers, checksum, part_count, manifest, inline_bytes, inline_id, blocks,"
     " sealing, is_null, marker, lock_mode, lock_until, held"
 )
-"""The matching columns of the table `versions`, followed by those that only versions have."""
+"""The columns of the table `versions`: first those that correspond to COLUMNS, then those that only versions have."""
 
 
 @frozen

@@ -300,7 +300,10 @@ class RepairPage(ShardQuery[BlockPageAnswer]):
 
 @frozen
 class BlockPage(ShardQuery[BlockPageAnswer]):
-    """Asks for a page of the blocks whose 16 placement bits are in [first, last]."""
+    """Asks for a page of the blocks whose placement bits are in [first, last].
+
+    These are the 16 bits of a block's ID that determine its partition.
+    """
 
     first: int
     last: int

@@ -1,8 +1,8 @@
 """Enforces a bucket's quota within one shard.
 
 The node that proposes a write subtracts all usage outside this shard from the quota. It sends the remainder in the
-command's `room` field, and the shard compares that with its own exact usage. So a bucket that fits in one shard never
-exceeds its quota.
+command's `room` field, and the shard compares that with its own exact usage. So the quota is enforced exactly for a
+bucket that lies entirely in one shard.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Counts references to blocks, to bundle members, and to blocks that another shard owns ("foreign" blocks).
+"""Counts a shard's references to stored data.
+
+A reference points to one of three things: a block of this shard, a small object inside a shared block (a bundle
+member), or a block that another shard owns (a foreign block).
 
 Dropping the last reference to a local block queues it for garbage collection. Dropping the last reference to a foreign
 block only marks it as unused in this shard.

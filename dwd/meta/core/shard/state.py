@@ -1,7 +1,8 @@
-"""State shared by a shard's commands: the transaction, the batch's counters, and bucket epochs.
+"""The state that a shard's commands share: the transaction, the counters of the current batch, and bucket epochs.
 
-Counts (usage per bucket, blocks per layout, totals) are summed up in memory and written once a batch. A row whose
-counts are all zero is deleted, so the tables depend only on the log entries, and not on how those were batched.
+Changes to counters (usage per bucket, blocks per layout, totals) are summed in memory, and written once per batch of
+log entries. Replicas may batch the same entries differently, but must end up with identical tables. So a row whose
+counts are all zero is deleted: a replica whose batch summed to zero would never have written it.
 """
 
 from __future__ import annotations
@@ -243,7 +244,7 @@ class Shard:
         self._refusal = self._strong_buckets = None
 
     def strong_buckets(self) -> frozenset[str]:
-        """Returns the names of the strong buckets."""
+        """Returns the names of the strongly consistent buckets, whose writes go through Paxos between regions."""
         if self._strong_buckets is None:
             statement = "SELECT bucket FROM pacts WHERE era > 0 AND state IS NOT NULL"
             self._strong_buckets = frozenset(

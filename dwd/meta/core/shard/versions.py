@@ -1,6 +1,6 @@
 """Stores the object versions of versioned buckets. Requires shard schema version 5.
 
-    versions   every version of a key, newest first, delete markers among them
+    versions   every version of a key, newest first, including delete markers
     objects    a copy of each key's latest version, unless it is a marker; listings and plain reads use only this table
     displaced  writes that lost to another region's writes, with the columns of `versions` (from schema version 12)
     drafts     uncommitted writes to strongly consistent buckets, with the same columns
@@ -11,8 +11,9 @@ preserves the existing object as the "null" version (`preserve_null_version`).
 Invariants:
 * if a key has rows in `versions`, `objects` holds a copy of the newest row, or nothing if that is a delete marker;
 * the object's data belongs to the row in `versions`, and is released with that row;
-* once a bucket has rows in `versions`, writers that still see it as unversioned are refused, because they would release
-  a version's data. Writing the first row starts these refusals, as the shard may not yet know that versioning is on.
+* once a bucket has rows in `versions`, writers that still see it as unversioned are refused. Their writes would release
+  data that a version still needs. The shard may not have been told yet that versioning is on, so the first versioned
+  write itself advances the bucket's epoch in the shard.
 
 Source: AWS, "How S3 Versioning works".
 """

@@ -1,9 +1,11 @@
-"""Derives the events that a control group command causes, from the state before it is applied.
+"""Derives the history events that a control group command causes, from the state before the command is applied.
 
-Invariant: a command that is refused, or that writes nothing, leaves no event. So these functions check nothing, and
-must not fail on a command that is malformed.
+These functions run before the command is validated. They check nothing themselves, and must not fail on a malformed
+command.
 
-Hazard: events are replicated rows. Any change to a command's events needs a new control group version.
+Invariant: the derived events are discarded if the command is refused or writes nothing.
+Hazard: every replica derives and stores the events itself, and all must store the same rows. So any change to a
+command's events needs a new control group version.
 """
 
 from __future__ import annotations

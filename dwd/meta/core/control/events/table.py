@@ -4,14 +4,16 @@
     event_subjects   subject, event
 
 Invariants:
-* the events of a command are written in the command's own transaction, so that none is lost or doubled;
-* the order is that of the control group's log, and times never go back: no node's clock affects either;
+* the events of a command are written in the command's own transaction, so that none is lost or duplicated;
+* order and times come from the control group's log, not from the replica's clock. Times never decrease;
 * a cause comes before its effect;
-* `rows_before` of the oldest event counts all rows that were removed, also those of later events;
+* an event's `rows_before` counts the rows that earlier events added to both tables, to enforce ROWS_MAX. For the oldest
+  event it counts all rows deleted so far, including those of newer events that were deleted early;
 * old events are deleted only when a new one is written, so an idle cluster writes nothing.
 
-Hazard: one wrong stamp in the log would make every event look old. So ages are taken from `elapsed_ms`, in which a gap
-between two events counts for a day at most, and events are kept a day longer than promised.
+Hazard: one log timestamp far in the future would make every event look expired. So ages are measured with `elapsed_ms`,
+which advances by at most a day between two events. To allow for one such jump, events are kept a day longer than
+KEPT_MS.
 """
 
 from __future__ import annotations
@@ -39,7 +41,10 @@ ROWS_MAX = 300_000
 """The maximum number of rows in both tables together."""
 BUCKET_WINDOW_VERSION = 19
 BUCKET_WINDOW_EVENTS = 50_000
-"""The number of later events after which a `bucket.*` event is deleted, so clients cannot fill the table."""
+"""A `bucket.*` event is deleted once this many newer events exist.
+
+Clients can cause such events, and could otherwise fill the table with them.
+"""
 SUBJECTS_MAX = 1_024
 SUBJECT_CHARACTERS_MAX = 320
 KIND_CHARACTERS_MAX = 64

@@ -1,11 +1,14 @@
-"""Replicates IAM entities between regions, with one CRDT field (note) per attribute. The last writer wins.
+"""Replicates IAM entities between regions.
 
-Users and keys have these fields in their own replicated records (accounts), so a key never arrives without its limits.
-Other entities are stored as user accounts under names that no user can have. A region below version 19 forwards these
-accounts.
+Regions replicate CRDT maps called accounts, whose entries are called notes. Each IAM attribute is one note, and its
+last writer wins.
 
-A region below version 19 would ignore the limits of a user or key. So a user or key with limits is also marked as
-disabled, with the value LIMITED. From version 19 on, that value does not count as disabled.
+The attributes of a user or access key are in that user's or key's own account. So a key never arrives without its
+restrictions. Other entities, such as policies and roles, get user accounts with names that no real user can have. That
+lets a region below control group version 19, which does not know IAM, still forward them.
+
+Such an older region would ignore the restrictions of a user or key. So a restricted user or key also has its `disabled`
+note set, with the value LIMITED. Older regions treat it as disabled, while newer regions ignore that value.
 """
 
 from __future__ import annotations

@@ -2,7 +2,8 @@
 
     iam   kind, name, attribute | value
 
-Hazard: references are checked only for changes made in this region. A merge can leave a dangling reference.
+Hazard: references between entities are checked only for changes made in this region. After changes from another region
+are merged, an entity may refer to one that no longer exists.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Stores protections: data class labels, retention periods, legal holds and enabled compliance frameworks.
+"""Stores the protections of buckets: data class labels, retention periods, legal holds and compliance frameworks.
 
-They are stored by bucket name, so they outlive the bucket.
+Protections are stored by bucket name, so they outlive the bucket.
 
-Invariant: a protection can be ended only by a change whose author knew of it. Deleting or restoring a bucket cannot end
-it, nor can a concurrent change in another region. Every region records an event in the transaction that ends a
-protection.
+Invariant: only a change that was made with knowledge of a protection can end it. So deleting or restoring a bucket ends
+no protection, and neither does a concurrent change in another region. Every region records an event in the transaction
+that ends a protection.
 """

@@ -1,19 +1,21 @@
-"""Replicates labels, retentions, holds and compliance framework settings between regions.
+"""Replicates the protections of buckets between regions: labels, retentions, legal holds and compliance frameworks.
 
-Each bucket name has a protection account (a CRDT map), with one note (an entry) for each protection:
+Regions replicate CRDT maps called accounts, whose entries are called notes. Each bucket name has a protection account,
+with one note for each protection:
 
     label:DIGEST, retention:CLASS, hold:CLASS:NAME   a classification that contains only this protection
     exception:CLASS                                  the cluster-wide retention (seconds) that the bucket is exempt from
     framework:NAME                                   "on"
 
-An edit removes only the notes that it has seen, and the longest of concurrent retentions wins.
+An edit removes only the notes that it has seen. Among concurrent retentions, the longest wins.
 
-A protection account is stored as a user account, under a name that no user can have. So a region below version 19 still
-forwards it, and all regions compute the same digest.
+Regions below control group version 19 do not know protection accounts. Two measures keep such regions working:
 
-Such an older region reads the whole classification document from the bucket's own account instead. Newer regions apply
-that document too, unless its individual notes have arrived. The note `itemised`, stored beside the document, identifies
-the edit of the protection account that carries those notes.
+* A protection account is stored as a user account, under a name that no user can have. So older regions still forward
+  it, and all regions compute the same digest of their accounts.
+* The bucket's own account also carries all its labels, retentions and holds as one classification document, which older
+  regions read. Beside that document, the note `itemised` names the edit of the protection account that made the same
+  change. A newer region applies the document only until that edit has arrived.
 """
 
 from __future__ import annotations

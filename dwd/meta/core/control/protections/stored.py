@@ -1,10 +1,13 @@
-"""Reads and writes classifications. From control group version 19 on, they are stored as follows:
+"""Reads and writes classifications. A classification is a bucket's data labels, retention periods and legal holds.
 
-    a bucket                    its document "classification"
-    a bucket that was deleted   the record classes/NAME
-    all buckets                 the record classes/*
+From control group version 19 on, classifications are stored in these places:
 
-Hazard: replicas must write the same bytes. A new classification field needs a new control group version.
+    for a bucket           the bucket document "classification"
+    for a deleted bucket   the record classes/NAME
+    for all buckets        the record classes/*
+
+Hazard: every replica encodes classifications itself, and all must write the same bytes. So a new classification field
+needs a new control group version.
 """
 
 from __future__ import annotations

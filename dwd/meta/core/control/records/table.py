@@ -1,8 +1,9 @@
-"""Stores records, from control group version 13 on.
+"""Stores records, the small named values of other packages, from control group version 13 on.
 
     records   path | revision, body, sealed
 
-Other packages keep settings and histories here through `dwd.meta.records`. Each of them trims its own history.
+Other packages keep settings and histories here through `dwd.meta.records`. Nothing is deleted automatically, so each
+package must trim its own history.
 """
 
 from __future__ import annotations

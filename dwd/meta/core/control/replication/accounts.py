@@ -1,15 +1,18 @@
 """Stores accounts: the state of a user, access key or bucket that regions replicate and merge.
 
-An account is a CRDT map (`dwd.base.crdt.notes`) whose entries are called notes:
+An account is a CRDT map (`dwd.base.crdt.notes`) whose entries are called notes. Each kind of account has these notes:
 
     user     born = "admin" or "user" (set when the user is created); disabled
     key      user = "BIRTH NAME", where BIRTH is the ID of the edit that created the user; disabled
     bucket   live, owner, at-rest = "COMPRESSION ENCRYPTION KEY", document:KIND, merged-into = IDENTITY
 
-Users and buckets may have quota = "BYTES OBJECTS".
+Users and buckets may also have quota = "BYTES OBJECTS".
 
-Setting a note wins over removing it, so a revocation wins over a concurrent enabling. Only a creation sets `born` or
-`user`, so no concurrent change undoes a deletion. The account of a deleted resource stays as its tombstone.
+Setting a note wins over a concurrent removal of it. So if one region disables a key while another enables it, the key
+stays disabled.
+
+Deleting a user or key removes its `born` or `user` note. Only a creation sets those notes, so no other concurrent
+change can undo the deletion. The account of a deleted resource stays as its tombstone.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
-"""Stores the federation config, and this region's votes on the next one. The control group is a Paxos acceptor.
+"""Stores the federation config, and this region's Paxos votes on the next config.
 
-Commands treat the config ("charter" on the wire) as opaque bytes. `dwd.regions.membership.config_paxos` is the
-proposer.
+The regions agree on each config through Paxos. Each region's control group is an acceptor, and
+`dwd.regions.membership.config_paxos` is the proposer. Commands treat the config ("charter" on the wire) as opaque
+bytes.
 """
 
 from __future__ import annotations

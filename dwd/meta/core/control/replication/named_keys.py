@@ -1,15 +1,19 @@
 """Replicates the names and states of named (KMS-style) encryption keys between regions.
 
-Each region generates its own key material. A key's replicated state has these entries:
+Each region generates its own key material. A key's replicated state is a CRDT map (an account) with these entries:
 
     material:REGION   how that region got its key: "created", "replicated" or "vault"
     disabled          "yes"; this wins over a concurrent enabling
     disabled:REGION   "yes" if the key was disabled there before it was shared; enabling removes it
 
-This state replicates as a user account with a name that no user can have. A region below version 20 only forwards it.
+The state is stored as a user account with a name that no user can have. So a region below control group version 20
+forwards it without applying it.
 
-Invariants: no region generates a key that it knows another region keeps in Vault, because that bypasses Vault.
-Starting replication never changes a key's state, because earlier keys with one name may be unrelated.
+Invariants:
+* a region never generates material for a key that it knows another region keeps in Vault. A local key would bypass
+  Vault;
+* starting replication never enables or disables a key. Keys that two regions created before then may be unrelated, even
+  if they have the same name.
 """
 
 from __future__ import annotations

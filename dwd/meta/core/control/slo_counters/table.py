@@ -4,8 +4,10 @@
     tally_causes   series, start, dimension, name | bad
     tally_streams  stream | sequence, written
 
+A row of `tallies` covers `width` seconds: a minute or a quarter hour. A stream is one sender of batches of counts.
+
 Invariants:
-* a batch is added once, and batches of different streams give the same sums in any order;
+* a batch is added only once, and batches of different streams give the same sums in any order;
 * quarter-hour rows are limited by number and not by age, so a clock that jumps ahead deletes none.
 """
 

@@ -2,9 +2,11 @@
 
 Invariants:
 * objects reference a member by ID, like a block. Its ID and bytes never change, so moving it rewrites no object;
-* a bundle's `live` is the sum of its members' lengths. A non-empty bundle holds the only reference to its block;
-* a bundle that was released keeps a tombstone until it is too old to reference, so that no late put brings it back;
-* a bucket's usage counts members and not their bundles: deleted members use no quota.
+* a bundle's `live` column is the sum of its members' lengths;
+* a non-empty bundle holds the only reference to its block;
+* an emptied bundle leaves a tombstone, so that a late put cannot bring it back. The tombstone is kept until the block
+  is too old for any put to be accepted;
+* a bucket's usage counts members and not their bundles, so deleted members use no quota.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
 """Provides backups with an ordered scan of all versions, and with a changelog.
 
-Changes are retained only while a backup has a hold on them, which works like a replication slot.
+A backup registers a hold, which works like a PostgreSQL replication slot. Changes are retained only while a hold covers
+them.
 """

@@ -1,4 +1,4 @@
-"""Creates, trims and releases the holds that retain a shard's changelog for backups."""
+"""Creates, trims and releases holds. A hold makes a shard retain its changelog for a backup."""
 
 from __future__ import annotations
 

@@ -1,13 +1,16 @@
 """Writes the changelog for backups.
 
-When a command changes an object version, a copy of the version's metadata (an "image") is added as a row.
+A backup registers a hold, which makes the shard retain the changes under a bucket and prefix. When a command changes an
+object version, each hold that covers it gets a row with the version's metadata (an "image").
 
-An image only points to its version's data. When the version is deleted, a separate changelog row takes over
-that data. The row is trimmed after all images that use the data. So a put costs one small row, and copies no data.
+An image only points to its version's data, so a put costs one small row and copies no data. When the version is
+deleted, a separate changelog row takes over the reference to that data. That row is newer than all images that use the
+data, so it is trimmed after them.
 
 Invariants:
 * all code that changes a row of `objects`, `versions` or `displaced` calls `mark_changed`;
-* a hold is marked broken after the command that exceeds its size limit, regardless of batching. No write fails.
+* a hold that exceeds its size limit is marked broken, and the client's write still succeeds. This is checked after each
+  command, so the result does not depend on how log entries were batched.
 """
 
 from __future__ import annotations

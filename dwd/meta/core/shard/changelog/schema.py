@@ -1,4 +1,4 @@
-"""The tables of the changelog and its holds. A shard has them from version 13 on."""
+"""The tables of the changelog, and of the holds with which backups retain it. They exist from shard version 13 on."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
 """Reads a page of objects as columns. SQLite builds each column itself, so no row becomes a Python object.
 
-The bytes FD, FE and FF never occur in UTF-8, and so they can separate the cells (`dwd.features.sql.core.pages`).
+A column is one byte string, in the format of `dwd.features.sql.core.pages`. The bytes 0xFD, 0xFE and 0xFF serve as its
+separators, because they never occur in UTF-8 text.
 """
 
 from __future__ import annotations

@@ -1,10 +1,11 @@
 """Delays the notifications of a strong (linearizable) bucket until Paxos has decided and ordered its writes.
 
-A local write that Paxos has not decided yet is called a draft. Its event is emitted when the draft is decided, rather
-than when it becomes visible. It may never become visible, because the region may learn of a later write first.
+A local write that Paxos has not decided yet is called a draft. Its event is emitted when Paxos accepts the draft, not
+when the write becomes visible. An accepted write may never become visible here, because this region may learn of a
+later write first.
 
-If a write from another region arrives while the key has a draft, its event waits too. Paxos may order the draft before
-that write.
+If a write from another region arrives while the key has a draft, that write's event is delayed too. Paxos may order the
+draft first, and the events must follow that order.
 """
 
 from __future__ import annotations

@@ -1,7 +1,10 @@
-"""Writes each command's events to the outbox in the same transaction, and removes them after delivery.
+"""Writes each command's notification events to the outbox in the same transaction, and removes them after delivery.
+
+The outbox has one queue for each bucket and webhook, sorted by position.
 
 Invariants:
-* the positions of a key's events always increase, even across splits and merges, because they contain the log index;
+* a key's later events always get higher positions, because a position contains the log index. This holds across shard
+  splits and merges too;
 * after a `flush`, `outbox_queues` has each queue's exact totals, regardless of how log entries were batched.
 """
 

@@ -1,4 +1,7 @@
-"""Answers queries about a bucket's Merkle tree, and about the delivery of its entries to another region."""
+"""Answers the queries with which regions compare their copies of a bucket (anti-entropy).
+
+They read the bucket's Merkle tree, and the delivery status of its versions for another region.
+"""
 
 from __future__ import annotations
 

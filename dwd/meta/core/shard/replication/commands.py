@@ -1,6 +1,7 @@
-"""The commands for replicated buckets. Each is idempotent.
+"""The shard commands for buckets that are replicated between regions. Each is idempotent.
 
-Until ShareBucket has run, all others except SetWriteGate and ForgetBucket fail with Unavailable geo.not_shared.
+ShareBucket starts a bucket's replication. Before that, only SetWriteGate and ForgetBucket are accepted. The other
+commands fail with Unavailable geo.not_shared.
 """
 
 from __future__ import annotations

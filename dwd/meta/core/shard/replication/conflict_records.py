@@ -1,8 +1,8 @@
 """Stores the writes and deletions that lost a conflict between regions (`dwd.base.crdt.resolutions`).
 
 A losing write is kept as a hidden version, called a conflict record. A losing deletion is kept as a hidden tombstone,
-called a trace. Both get a version ID that `conflict_version_id` derives from the change's dot (its timestamp and
-region).
+called a trace. Every change is identified by its timestamp and region, together called a dot. `conflict_version_id`
+derives the hidden version's ID from that dot.
 
 Resolving a conflict turns its record into a tombstone with a new dot. That tombstone still lists the writes that the
 losing writer had seen.

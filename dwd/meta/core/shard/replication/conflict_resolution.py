@@ -1,8 +1,10 @@
-"""Applies CloseConflict: closes a conflict record, and stores the chosen result as a local write.
+"""Applies CloseConflict, which resolves a write conflict between regions and stores the result as a local write.
+
+The write that lost the conflict is kept as a hidden version, called a conflict record, until this command closes it.
 
 Invariants:
 * one transaction releases the record's data and writes its replacement, so after a crash both or neither happened;
-* the conflicting version is never decrypted here, so objects under customer-provided keys can be chosen too;
+* the losing version is never decrypted here, so it can be chosen even if it uses a customer-provided key;
 * if automatic resolution chooses the losing version, the former winner becomes a conflict record itself.
 """
 

@@ -1,11 +1,15 @@
 """Stores replication entries. An entry is the CRDT register of one version in a replicated bucket.
 
-The entries, in the order of their changes, form the bucket's replication feed. One column is encoded as follows:
+The entries, in the order of their changes, form the bucket's replication feed. The column `history` holds most of the
+`Register` as a JSON array. A dot is the timestamp and region that identify a change.
 
-    history   JSON: [vector, lost to, edits seen, [[name, dot, value], ...]], a resolution adds [winner, seen, origin]
-              A closed conflict record may add its replacement, [suffix, dot]. Release 1.1 ignores that.
+    always                               version vector, lost_to, edits seen, [[note name, dot, value], ...]
+    then, after a conflict resolution    [winner, seen, origin], the fields of `Register.ruling`
+    then, for a closed conflict record   optionally [suffix, dot] of `Register.replacement`; release 1.1 ignores it
 
-Invariants: every change gets the next position in the feed; a Merkle leaf's digest is the sum of its entries' digests.
+Invariants:
+* every change gets the next position in the feed;
+* the digest of a leaf in the bucket's Merkle tree is the sum of its entries' digests.
 """
 
 from __future__ import annotations

@@ -1,10 +1,12 @@
 """Tracks which of a bucket's changes each other region has acknowledged.
 
-Each region has a cursor in the bucket's feed of replication entries, and a retry queue (`Debt`) of skipped entries.
+The bucket's feed lists one replication entry per version, in the order of their last changes. Each region has a cursor
+in that feed, and a retry queue (`Debt`) of the entries that the cursor passed without delivering them.
 
 Invariants:
-* a region has every entry up to its cursor, except those in its retry queue. One command changes both;
-* every item in the retry queue has an entry;
+* a region has received every entry up to its cursor, except those in its retry queue. One command updates the cursor
+  and the queue atomically;
+* every item in a retry queue refers to an existing entry;
 * a tombstone is collected only once every region has acknowledged it (causal stability), never by its age alone.
 """
 

@@ -1,7 +1,7 @@
-"""Selects the versions for regions that replicate only part of a bucket.
+"""Applies the filters (by key prefix and tags) of regions that replicate only part of a bucket.
 
-Invariant: a region that has a version gets every later version of that key, regardless of the rules. So no stale copy
-remains when a tag is removed or a rule is narrowed. Tombstones go to all regions.
+Invariant: a region that has one version of a key gets every later version, even if no filter matches it. So the region
+is not left with a stale copy when a tag is removed or a filter is narrowed. Tombstones go to all regions.
 """
 
 from __future__ import annotations

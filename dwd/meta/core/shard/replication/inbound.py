@@ -1,7 +1,8 @@
 """Receives the data of a version from another region.
 
-Large versions are staged block by block, in lists whose ids derive from the version. Any node of any region can
-therefore resume a transfer. An unfinished transfer is collected like any other abandoned list.
+A large version arrives block by block, and is staged in temporary block lists. The IDs of these lists are computed from
+the version, so any node of any region can find them and resume the transfer. The lists of an unfinished transfer are
+garbage collected like those of an abandoned upload.
 """
 
 from __future__ import annotations

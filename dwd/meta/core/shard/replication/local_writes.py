@@ -1,6 +1,7 @@
-"""Creates an entry for each local write to a replicated bucket, in the same transaction.
+"""Records each local write to a replicated bucket for other regions, in the same transaction as the write.
 
-It also reports local writes to the change trackers of running restores.
+The record is the version's replication entry, a CRDT register. Each write is also reported to the trackers with which
+running restores detect concurrent changes.
 """
 
 from __future__ import annotations
