@@ -1,7 +1,7 @@
-"""Read-only SQL over stored objects and system tables, with the caller's own rights.
+"""Runs read-only SQL over stored objects and system tables, with the caller's own permissions.
 
-A statement from any API enters at `service.queries`. A worker process checks it and runs it in DuckDB. The worker can
-reach nothing by itself: it asks the daemon for every file and row, and the daemon decides. See docs/design/sql.md.
-
-Invariants: the daemon never imports duckdb, pyarrow or sqlglot. Only the worker does.
+Every API passes its statements to `service.queries`. A sandboxed worker process checks each statement and runs it in
+DuckDB. The worker cannot access data directly. It requests every file and row from the daemon, which authorizes the
+request. See docs/design/sql.md.
+Invariant: the daemon never imports duckdb, pyarrow or sqlglot. Only the worker does.
 """

@@ -1,7 +1,8 @@
-"""Checks the sandbox of each node's most recent SQL worker. This module imports no other part of the SQL feature.
+"""Defines the doctor check that reports gaps in the sandbox of each node's most recent SQL worker.
 
-Protections overlap, and some are never available under the systemd unit `dwd.service`. A risk is reported only if no
-protection covers it.
+Several sandbox protections cover the same risk, and some are never available under the systemd unit `dwd.service`. A
+risk is therefore reported only if all protections against it are missing. This module imports no other part of the SQL
+feature.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Declares what SQL stores in the control group."""
+"""Declares the kinds of records that SQL stores in the control group: views and daily usage."""
 
 from __future__ import annotations
 

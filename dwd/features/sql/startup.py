@@ -1,4 +1,7 @@
-"""The part of SQL that every node runs. `wiring` builds the rest when SQL is first used."""
+"""Prepares SQL when a node starts: removes leftover temporary files and registers metrics.
+
+The rest of the feature is built by `wiring` when SQL is first used.
+"""
 
 from __future__ import annotations
 

@@ -47,7 +47,8 @@ async def save_upgrade(context: UpgradeContext, job: RunningJob, changed: Upgrad
 async def stop(context: UpgradeContext, job: RunningJob, upgrade: Upgrade, reason: str) -> DwError:
     """Marks the upgrade as stopped, and returns the error that the job should raise.
 
-    The notices that announced a failed node's restart are not withdrawn. They stay until they expire.
+    A node that failed keeps its restart notices, which tell the cluster to expect its absence. They stay until they
+    expire.
     """
     return stopped_error(await save_upgrade(context, job, replace(upgrade, phase=Phase.STOPPED, reason=reason)))
 

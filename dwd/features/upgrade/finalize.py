@@ -1,11 +1,17 @@
-"""The job "upgrade.finalize" raises the active version to that of the running release, and runs its migrations.
+"""Implements the job "upgrade.finalize", which activates the data formats of the running release.
 
-    rehearse on copies        a dry run, skipped if forced or if no rows change; a failure changes nothing
-    raise the active version  from here on the earlier release cannot run the cluster
-    migrate rows              at the pace of the argument `rows_per_second`
+The cluster's active version decides which formats and commands the nodes may use. The job has three steps:
 
-If an operator replaced the binaries manually, the job also records that upgrade, so that it can be rolled back.
-After a failure or cancellation the cluster keeps serving, and a new finalize job resumes the work.
+1. It tests the migrations on copies of the data. A failure here changes nothing. The step is skipped if the job is
+forced, or if no rows would change.
+
+2. It raises the active version to that of the running release. From then on, the earlier release cannot run the
+cluster.
+
+3. It migrates the metadata rows, at the rate that the argument `rows_per_second` sets.
+
+If an operator replaced the binaries manually, the job also records that upgrade, so that it can be rolled back. After a
+failure or cancellation the cluster keeps serving, and a new finalize job resumes the work.
 """
 
 from __future__ import annotations

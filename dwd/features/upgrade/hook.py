@@ -1,10 +1,15 @@
-"""Switches a node's binary by calling an operator-supplied program on the node that runs the job:
+"""Switches a node's binary by calling a hook, which is a program that the operator supplies.
+
+The hook runs on the node that runs the upgrade job, and is called as:
 
     HOOK NODE RELEASE HOST
 
-It exits with 0 once the switch will survive any crash, or with 75 to request a retry. Anything else fails the node.
-It must do nothing if the node already runs that release. No argument contains a space or begins with a dash.
-After the time in the variable SWITCH_EXPIRES (Unix seconds), it should switch nothing and end with 75.
+No argument contains a space or begins with a dash. The hook must follow these rules:
+* It exits with 0 once the switch will survive any crash, or with 75 to request a retry. Any other exit code fails that
+  node's upgrade.
+* It does nothing if the node already runs that release.
+* The environment variable SWITCH_EXPIRES holds a deadline in Unix seconds. After it, the hook should switch nothing and
+  exit with 75.
 """
 
 from __future__ import annotations

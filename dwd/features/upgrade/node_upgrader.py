@@ -1,18 +1,20 @@
 """Moves nodes from one release to another, stage by stage (`dwd.features.upgrade.core.values.Stage`).
 
-Invariant: a stage is written to the control group, under the job's lease, before its work begins. So a runner that
-takes over finds every node that may be out of service, and finishes those before it starts another.
+The upgrade job runs on one node at a time, called the runner, which holds the job's lease.
+Invariant: each stage is written to the control group, under that lease, before its work begins. A runner that takes
+over can therefore find every node that may be out of service. It finishes those nodes before it starts another.
 
-Hazard: the lease is confirmed just before a switch request is sent, and the request expires soon afterwards. A
-supervisor of release 1.1 ignores the expiry, and a hook may. For those, only the sender checks it.
+Hazard: a runner that has lost its lease must not switch a node. The lease is therefore confirmed just before a switch
+request is sent, and the request expires soon afterwards. A supervisor of release 1.1 ignores that expiry, and an
+operator's hook program may ignore it too. In those cases only the runner checks the expiry.
 
-Two notices tell the cluster that a node is about to restart. Every release honors them. Their effects on the node:
-
-    failover      it is not ready, leads nothing, and ends connections after their next answer; it refuses no client
-    maintenance   what it holds is not rebuilt elsewhere, and its alerts are muted
+Before a node restarts, two notices about it are stored in the control group. Every release honors them:
+* The failover notice makes the node report that it is not ready, and give up its leaderships. The node closes each
+  connection after the next response, but refuses no client.
+* The maintenance notice keeps the node's data from being rebuilt elsewhere, and mutes its alerts.
 
 Invariants:
-* The notices expire automatically, so an upgrade that is abandoned leaves none behind.
+* The notices expire automatically, so an abandoned upgrade leaves none behind.
 * A notice that an operator published is neither replaced nor withdrawn.
 """
 
@@ -99,8 +101,9 @@ class _Waiting:
 class NodeUpgrader:
     """Upgrades or rolls back nodes for one job runner.
 
-    With `heals`, a node is done only once redundancy is restored. `holdup` returns why a wave (the nodes that restart
-    together) may not stop now. It is called again just before each switch, because another node may have failed.
+    With `heals`, a node is done only once redundancy is restored. `holdup` returns the reason why a wave (the nodes
+    that restart together) must not be stopped now, if any. It is called again just before each switch, because another
+    node may have failed meanwhile.
     """
 
     def __init__(

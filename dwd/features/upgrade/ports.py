@@ -1,6 +1,7 @@
-"""Defines the interfaces through which an upgrade observes the cluster and switches nodes.
+"""Defines the interfaces through which an upgrade observes the cluster and switches nodes to another release.
 
-They let the same upgrade logic work with a supervisor's slots, an operator's hook or a platform such as Kubernetes.
+The same upgrade logic therefore works with three ways to switch: dwd's own supervisor, an operator's hook program, or a
+platform such as Kubernetes.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Finalizes an upgrade on a timer, after its job has ended."""
+"""Finalizes an upgrade automatically at its scheduled time, after the job that upgraded the nodes has ended."""
 
 from __future__ import annotations
 

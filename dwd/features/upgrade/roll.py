@@ -1,13 +1,19 @@
-"""The job "upgrade.roll" brings every node to a release, and keeps a rollback possible.
+"""Implements the job "upgrade.roll", which moves every node to a new release while keeping a rollback possible.
 
-    open the upgrade    takes the next number, or takes over the upgrade that it resumes
-    switch the canary   one node changes its release
-    soak                the canary is monitored; if it fails, it is rolled back and the job fails
-    roll                the other nodes follow in waves; a failure stops or rolls back, as `on_failure` says
+The job has four steps:
 
-Its arguments are those of `dwd.features.upgrade.core.arguments`, or `resume` with the number of the upgrade.
+1. It records a new upgrade under the next number, or takes over the upgrade that it resumes.
 
-`dwd.features.upgrade.core.canary` defines when the canary fails.
+2. It switches one node, the canary, to the new release.
+
+3. It monitors the canary for a while (the soak test). If the canary fails, it is rolled back and the job fails.
+`dwd.features.upgrade.core.canary` defines what counts as failure.
+
+4. It switches the other nodes in waves, which are groups of nodes that restart together. If a node fails, the argument
+`on_failure` decides whether the upgrade stops or rolls back.
+
+`dwd.features.upgrade.core.arguments` defines the job's arguments. To resume an upgrade, pass `resume` with its number
+instead.
 """
 
 from __future__ import annotations
@@ -175,10 +181,12 @@ class RollKind:
         await self._store.change(planned.number, take_over, fence=job.fence)
 
     def _require_not_finalized(self, planned: Upgrade) -> None:
-        """Raises Conflict if finalization has begun since the plan, because no node could then be rolled back.
+        """Raises Conflict if finalization has begun since the job was planned, because no node could then be rolled
+        back.
 
-        A finalize job can start without an upgrade record, so the roll job and the finalize job each look for the
-        other. The later job always sees the earlier one, because a control replica that has the later job has both.
+        A finalize job can start without an upgrade record, so that record cannot keep the two jobs apart. Instead, each
+        job looks for the other in the local replica of the control group. The later job always finds the earlier one,
+        because a replica applies the jobs in order.
         """
         finalizing = any(row.kind == FINALIZE for row in self._context.meta.view.live_jobs())
         if finalizing or Release.parse(f"{self._series().name}.0") > Release.parse(planned.source):

@@ -1,10 +1,15 @@
-"""The job "upgrade.rollback" brings every node back to the release that it ran before the newest upgrade.
+"""Implements the job "upgrade.rollback", which returns every node to the release that it ran before the newest upgrade.
 
-    take the upgrade over     an upgrade job that is still running is canceled
-    lower the active version  only after finalizing; migrations run backward
-    roll back                 nodes that are down or have failed come first, and the others follow in waves
+The job has three steps:
 
-It takes no arguments. All data that was written meanwhile stays.
+1. It takes over the upgrade, and cancels any job that is still working on it.
+
+2. If the upgrade was finalized, it reverts the migrations and lowers the cluster's active version.
+
+3. It switches the nodes back. Nodes that are down or have failed come first. The others follow in waves, which are
+groups of nodes that restart together.
+
+The job takes no arguments. Data that was written since the upgrade is kept.
 """
 
 from __future__ import annotations

@@ -1,5 +1,6 @@
-"""Moves the cluster's nodes, wave by wave, to the target release of an upgrade or back to its source.
+"""Moves the cluster's nodes to the target release of an upgrade, or back to its source release.
 
+Nodes are switched in waves. A wave is a set of nodes that restart together.
 Invariant: a wave begins only when no node upgrade is in progress, and the cluster can work without the wave's nodes.
 """
 

@@ -1,9 +1,10 @@
 """Stores the cluster's upgrades, and the progress of each node, as records in the control group.
 
     upgrade.run/NUMBER                   an `Upgrade`
-    upgrade.node/NUMBER/WAY/NODE         a `NodeUpgrade`; WAY is "forth" or "back"
+    upgrade.node/NUMBER/WAY/NODE         a `NodeUpgrade`; WAY is "forth" for the upgrade, "back" for its rollback
 
-Invariant: only the newest upgrade can be open. Each takes the next number, and the group rejects a duplicate.
+Invariant: only the newest upgrade can be unfinished. Each new upgrade takes the next number. If two start at once, they
+take the same number, and the control group rejects the second.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Keeps a node's own components and last scan."""
+"""Holds this node's list of installed software components, and the result of its last vulnerability scan."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
 """Runs a node's periodic vulnerability scan of itself.
 
-Invariants: the gauges and `latest` never report an overdue scan, or a scan of different components, as clean.
+Invariant: the gauges and `ScanWatch.latest` report a clean result only if the scan is current. It must not be overdue,
+and it must cover the components that the node runs now.
 """
 
 from __future__ import annotations

@@ -21,7 +21,10 @@ with the highest counts are kept.
 
 @frozen
 class Sample:
-    """The current state of a time-based indicator. It is bad if there are `codes`, which give the reasons."""
+    """The current state of an indicator that is measured in seconds rather than requests.
+
+    The state is bad if `codes` is not empty. The codes give the reasons.
+    """
 
     codes: tuple[str, ...] = ()
     nodes: tuple[str, ...] = ()

@@ -1,9 +1,8 @@
 """Computes error budgets and burn rates from counts of total and bad events.
 
 A budget is measured in time: it is the fraction of the period that may be bad. For requests, the time consumed is the
-failure rate multiplied by the time over which requests were counted. One failure among a new cluster's few requests
-therefore does not use up the budget of 30 days.
-
+failure rate multiplied by the time over which requests were counted. A new cluster has few requests, so one failure
+gives a high failure rate. That rate covers only a short time, so it does not use up a 30-day budget.
 Source: The Site Reliability Workbook, chapter 5, "Multiwindow, multi-burn-rate alerts".
 """
 
@@ -62,8 +61,8 @@ class BudgetStatus:
     unmeasured_seconds: int = 0
     """The seconds of the period for which no node reported data.
 
-    It is set only for the objective on exposure, meaning reduced redundancy, because every running node measures that
-    objective.
+    It is set only for the exposure objective, which tracks time with reduced redundancy. Every running node measures
+    that objective, so a gap in its data means that no node reported.
     """
 
     @property
@@ -121,7 +120,10 @@ def budget_query_spans(period: Period, now: int) -> tuple[TallySpan, ...]:
 
 
 def budget_status(objective: Objective, found: SeriesSums, period: Period, now: int) -> BudgetStatus:
-    """Computes an objective's remaining budget and burn rates. `found` has the sums over `spans_of(period, now)`."""
+    """Computes an objective's remaining budget and burn rates.
+
+    `found` holds the sums over the time spans that `budget_query_spans(period, now)` returns.
+    """
     counts, *recent = found.sums
     burn = _compute_burn_rates(objective, dict(zip(WINDOWS, recent, strict=False)), found.since, now)
     if not counts.total:

@@ -1,6 +1,7 @@
-"""Decides whether an upgrade or a drill burns error budget too fast.
+"""Decides whether an upgrade or a failure drill consumes error budget so fast that it must stop.
 
-The threshold is that of the fast-burn alert. The error rate from before the work is taken as a baseline.
+It must stop if the error rate exceeds two limits: the threshold of the fast-burn alert, and WORSE times the error rate
+from before it began.
 """
 
 from __future__ import annotations

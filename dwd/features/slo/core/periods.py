@@ -53,7 +53,8 @@ def rolling_period(now: int, zone: str) -> Period:
 def calendar_month(month: str, zone: str, *, start: int | None = None) -> Period:
     """Returns a month's period.
 
-    `start` is the end of the previous month's report, so a time zone change neither loses nor repeats an hour.
+    Pass the end of the previous month's report as `start`. If the time zone has changed since that report, no hour is
+    then lost or counted twice.
     """
     first, end = (_compute_midnight(date.fromisoformat(f"{name}-01"), zone) for name in (month, add_months(month, 1)))
     return Period(name=month, start=first if start is None else start, end=end, zone=zone)

@@ -1,4 +1,7 @@
-"""The Sql service. A query runs on the node that was called; the other methods ask every node."""
+"""Implements the Sql gRPC service.
+
+A query runs on the node that received the call. The methods that list or cancel queries also call the other nodes.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""The errors of SQL, and the SQLSTATE of every error that can end a query.
+"""Defines the errors of the SQL feature, and the SQLSTATE of every error that can end a query.
 
-Invariants: a message covers the caller's own query and data. It never holds a local path, a stack trace or rewritten
-SQL. It may quote a value, so only the caller gets it: it is neither logged nor recorded.
+Invariants: an error message describes only the caller's own query and data. It never contains a local path, a stack
+trace or rewritten SQL. A message may quote a value from the data. It is therefore sent only to the caller, and is never
+logged or recorded.
 Source: PostgreSQL manual, appendix "PostgreSQL Error Codes".
 """
 
@@ -171,7 +172,7 @@ def sqlstate(error: DwError) -> str:
 
 
 def position(error: DwError) -> int:
-    """Returns the character of the caller's text that an error points at, counted from 1, or 0."""
+    """Returns the 1-based position of the error in the caller's query text, or 0 if the error has no position."""
     offset = error.fields.get("position")
     return offset if isinstance(offset, int) and offset > 0 else 0
 

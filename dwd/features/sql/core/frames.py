@@ -1,12 +1,14 @@
-"""The protocol between the daemon and its query workers.
+"""Defines the protocol between the daemon and its query workers.
 
-A worker gets its task and returns its result on its main socket (`line`). On each of several data sockets (`lanes`) it
-sends one request for file or table data and waits for the reply. All sockets carry frames:
+A worker receives its task and returns its result on its control socket (`line`). It also has several data sockets
+(`lanes`). On each of them it sends one request for file or table data, and waits for the reply. All sockets carry
+frames:
 
     | kind: 1 byte | number: 4 bytes | length: 4 bytes | payload |
 
-Invariants: a worker sends JSON, UTF-8, numbers, or rows that the daemon passes on unread. Each kind has a size limit.
-Only the task is a pickle, and it goes from the daemon to the worker.
+Invariants: the daemon never unpickles anything from a worker. A worker sends only JSON, UTF-8, numbers, and rows that
+the daemon forwards without decoding. Only the task is a pickle, and it goes from the daemon to the worker. Each kind of
+frame has a size limit.
 """
 
 from __future__ import annotations

@@ -1,12 +1,10 @@
-"""Patterns of files, such as "logs/2026/**/*.parquet".
+"""Parses and matches file patterns, such as "logs/2026/**/*.parquet".
 
-`*` stands for any characters but a slash, `?` for one of them, and `[a-c]` or `[!a-c]` for one of a set. `**` between
-slashes stands for any number of folders. `[*]` is a star itself.
-
-Wildcards skip known markers and work folders, such as `_SUCCESS` and `_temporary`. A part of the pattern that is
-written like a hidden name, such as `_temporary` or `_*`, matches them.
-
-Invariant: matching takes time in proportion to the key, whatever the pattern is.
+`*` matches any characters except a slash, and `?` matches one such character. `[a-c]` matches one character in a set,
+and `[!a-c]` one outside it. `**` between slashes matches any number of folders. `[*]` matches a literal star. Wildcards
+skip hidden names: the marker files and temporary folders of data tools, such as `_SUCCESS` and `_temporary`. To match
+them, write that part of the pattern like a hidden name, such as `_temporary` or `_*`.
+Invariant: for any pattern, matching takes time linear in the length of the key.
 """
 
 from __future__ import annotations

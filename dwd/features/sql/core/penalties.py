@@ -1,11 +1,10 @@
 """Delays the queries of callers whose queries fail too often.
 
-Probing for SQL injection causes thousands of failures, while typos cause only a few. Each failure raises a score for
-its user and another for its address. Scores decay over time. Above the allowed score, queries start one at a time, and
-the pause between them doubles with each further failure.
-
-Invariant: an address's score delays only users whose own score is above TYPOS. A user who shares an attacker's address
-is therefore not delayed for a typo.
+Probing for SQL injection causes thousands of failures, while typos cause only a few. Each failure raises one score for
+the user and another for the client's address. Scores decay over time. While a score is above its limit, the affected
+queries start one at a time. The pause between them doubles with each further failure.
+Invariant: an address's score delays a user only if that user's own score is above TYPOS. A user who shares an
+attacker's address is therefore not delayed for a typo.
 """
 
 from __future__ import annotations

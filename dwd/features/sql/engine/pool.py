@@ -1,9 +1,10 @@
 """Implements a node's query `Engine` as a pool of worker processes (ADR 0124).
 
 Every query gets a fresh process, forked from a template process. Two spare workers are kept ready.
-
-Invariants: a node that runs no queries has no query process and no timer. A query that is canceled before its worker is
-ready returns that worker to the pool. Such queries therefore cannot use up workers faster than the template forks them.
+Invariants:
+* A node that runs no queries has no query process and no timer.
+* If a query is canceled before its worker is ready, the unused worker returns to the pool. A stream of canceled queries
+  therefore cannot use up workers faster than the template can fork them.
 """
 
 from __future__ import annotations

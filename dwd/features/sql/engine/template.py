@@ -1,6 +1,7 @@
-"""Controls the template: a fork server that has imported everything and forks a worker for each query.
+"""Controls the template process: a fork server that has imported all libraries, and forks a worker for each query.
 
-Invariant: the template reaps a worker only when told to end it, so the pid cannot be reused before then.
+Invariant: the template reaps a worker only after the daemon has told it to end that worker. Until then, the kernel
+cannot give the worker's pid to another process.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
-"""Throttles the reads of queries in favour of storage clients.
+"""Throttles the reads of SQL queries, so that they do not slow down storage clients.
 
-While no client is active, queries read at full speed. Each client request adds a short period in which all queries
-together read one small piece at a time, and pause after each.
-
-Invariant: requests are observed only while queries read, so they cost nothing extra at other times.
+While no client is active, queries read at full speed. Each client request turns throttling on for a short time. During
+that time, only one query reads at once. It reads a small piece and then pauses.
+Invariant: client requests are counted only while queries are reading. At other times, the throttle adds no cost to
+them.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Stores views in the control group, and decides which of them a caller may see.
 
-Invariant: a view reveals no more than its files would. Its name and pattern are shown only to those who may list
-these keys, and its columns only to those who may also read them.
+Invariant: a view reveals no more than its files would. Its name and pattern are shown only to callers who may list the
+keys under that pattern. Its columns are shown only to callers who may also read those objects.
 """
 
 from __future__ import annotations
@@ -111,9 +111,10 @@ def new_view(
 
 
 def _to_stored(entry: KeptView) -> KeptView:
-    """Adds a suffix to the format of a view with options, so that release 1.1 rejects it.
+    """Returns the form in which a view is stored. If the view has options, a suffix is added to its format name.
 
-    After a rollback, 1.1 would otherwise ignore the options and misread the files.
+    Release 1.1 does not know the suffixed format, and rejects the view. Without the suffix, after a rollback it would
+    ignore the options and misread the files.
     """
     return (
         replace(entry, view=replace(entry.view, format=entry.view.format + _WITH_OPTIONS))

@@ -1,4 +1,4 @@
-"""Decides whether a statement may run (`check`), and whether it looks like an injection (`watch`).
+"""Decides whether a statement may run (`check`), and whether it looks like SQL injection (`watch`).
 
-It runs in the query worker; the daemon uses only `tokens`. See docs/design/sql.md.
+This package runs in the query worker. The daemon imports only its module `tokens`. See docs/design/sql.md.
 """

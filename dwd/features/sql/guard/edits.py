@@ -1,6 +1,6 @@
 """Applies positional edits to a query, and maps positions in the result back to the original.
 
-Invariants: the text of an edit is made of constants and of names that the guard has quoted. It never holds a value.
+Invariant: an edit inserts only constants and names that the SQL guard has quoted. It never inserts a parameter value.
 """
 
 from __future__ import annotations

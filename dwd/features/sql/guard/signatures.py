@@ -1,8 +1,8 @@
-"""Defines SQL injection signatures. `dwd.features.sql.guard.skeletons` explains the uppercase symbols.
+"""Defines the regular expressions that recognize SQL injection in normalized SQL.
 
-RE2 matches the signatures, so the time is linear in the length of any input. Functions of other databases are included.
-They do nothing in DuckDB, so only an attack scanner calls them.
-
+`dwd.features.sql.guard.skeletons` explains the normalized form and its uppercase symbols. RE2 does the matching, so it
+takes linear time on any input. Some signatures name functions of other databases. Those functions do nothing in DuckDB,
+so a call to one indicates an attack scanner.
 Source: OWASP Web Security Testing Guide, "Testing for SQL Injection".
 """
 

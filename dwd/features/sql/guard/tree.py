@@ -1,6 +1,7 @@
-"""Parses SQL with DuckDB's own parser, so that the guard and the engine cannot disagree on what a query means.
+"""Parses SQL with DuckDB's own parser, so that the SQL guard and the engine cannot disagree on what a query means.
 
-The guard has its own connection. It has no data or external access, and gets the text only as a parameter value.
+Parsing uses a separate DuckDB connection, which has no data and no external access. The query text is passed to that
+connection only as a parameter value, so it is never executed there.
 """
 
 from __future__ import annotations

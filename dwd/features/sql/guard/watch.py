@@ -1,8 +1,9 @@
 """Detects SQL injection in a statement's text and parameters.
 
-This is an alarm, not a defense: parameters are never interpolated, and the grammar is read-only. It therefore prefers
-false negatives to false positives. Text is checked as a query into which an application may have pasted a payload. A
-value is checked for what it would do if it were pasted into a query.
+Detection only warns of an attack. The real defenses are that parameters are never interpolated and that all statements
+are read-only. Detection therefore prefers false negatives to false positives. The query text is searched for a payload
+that an application may have pasted into it. Each parameter value is checked for what it would do if it were pasted into
+a query.
 """
 
 from __future__ import annotations

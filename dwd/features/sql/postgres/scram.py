@@ -1,7 +1,10 @@
-"""SCRAM-SHA-256, with and without channel binding, for the secrets of access keys.
+"""Implements SCRAM-SHA-256, with and without channel binding. The password is the secret of an access key.
 
-Invariants: the challenge is the same for keys that exist and keys that do not. Every failure costs one derivation, so
-its timing reveals nothing either. Each exchange has a new nonce, so a recorded proof is of no use.
+Invariants:
+* The challenge does not reveal whether an access key exists.
+* Every failed attempt costs one key derivation, so its timing does not reveal that either.
+* Each exchange has a new nonce, so a recorded proof cannot be replayed.
+
 Source: RFC 5802, RFC 7677; RFC 5929 for tls-server-end-point.
 """
 

@@ -1,6 +1,7 @@
 """Starts a connection: negotiates encryption and the protocol version, and authenticates a key or token (ADR 0139).
 
-Invariants: credentials are never requested where others could read them. Each attempt passes the request middleware.
+Invariants: the server never asks for credentials on a connection that others could read. Each sign-in attempt goes
+through the request middleware.
 """
 
 from __future__ import annotations

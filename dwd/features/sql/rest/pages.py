@@ -1,10 +1,11 @@
-"""Stores the results that clients fetch page by page.
+"""Stores the query results that REST clients fetch page by page.
 
-A query completes before its first page is sent. It therefore holds no slot between fetches, and cannot fail after a
-page.
-
-Invariants: only the token that ran a query gets its result. Fetching a page again returns the same page. No page is
-sent after access to anything that the query read is revoked.
+A query runs to completion before its first page is sent. It therefore does not count against the concurrency limit
+between fetches, and it cannot fail after a page was sent.
+Invariants:
+* Only the token that ran a query can fetch its result.
+* Fetching a page again returns the same page.
+* Once the caller loses access to anything that the query read, no more pages are sent.
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ AGE_SECONDS_MAX = 900.0
 JUDGED_SECONDS = 1.0
 """The minimum time between checks that a result's owner may still read its data.
 
-If a check took longer than this, its outcome is reused for as long as the check took.
+A slow check is repeated less often. If it took longer than this, the next check waits as long as it took.
 """
 JUDGEMENT_BYTES = 1_024
 """The estimated memory used by each stored callback that reauthorizes an access."""

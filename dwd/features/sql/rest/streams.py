@@ -1,7 +1,8 @@
-"""Streams a query result. The HTTP status waits for the first rows, so early failures get an error response.
+"""Streams a query result over HTTP.
 
-Invariants: a stream that fails later cannot pass as complete. JSON lines end in an error instead of a summary. Arrow
-ends in the middle of a message, and its connection is broken.
+The HTTP status is not sent until the first rows are ready, so an early failure gets an ordinary error response.
+Invariant: a client cannot mistake a stream that fails later for a complete one. A stream of JSON lines then ends with
+an error instead of a summary. An Arrow stream is cut in the middle of a message, and its connection is aborted.
 """
 
 from __future__ import annotations

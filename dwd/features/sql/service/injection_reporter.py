@@ -1,10 +1,11 @@
-"""Reports suspected SQL injection to the alert, the audit log and the cluster's events.
+"""Reports suspected SQL injection in the audit log, in the cluster's events, and in the metric that raises the alert.
 
-The audit record has the format of intrusion detection, so `dwctl security events` and SIEM sinks show it.
-
-Invariants: in each period, a user's first finding is recorded immediately, and a second record counts the later
-findings. A node sends the control group at most one event per EVENT_SECONDS. The control group keeps one event per user
-and quarter of an hour.
+The audit record has the same format as those of intrusion detection, so `dwctl security events` and SIEM sinks show it.
+Invariants, which keep an attack from flooding these logs:
+* In each period of PERIOD_SECONDS, a user's first finding is audited immediately. When the period ends, one more record
+  gives the number of that user's later findings.
+* A node sends the control group at most one event per EVENT_SECONDS.
+* The control group keeps one event per user for each quarter of an hour.
 """
 
 from __future__ import annotations

@@ -1,9 +1,8 @@
 """Passes a query's result from the task that runs it to the API handler that sends it.
 
-Each query has its own task, because the handler may be blocked on a slow client. A query can therefore always be
-stopped, releasing its worker and slot.
-
-Invariants: the handler gets either a summary or an error, and no more parts once the query is stopped.
+Each query runs in its own task, because the handler may be blocked on a slow client. The query can therefore be stopped
+at any time, which frees its worker process and its place under the concurrency limit.
+Invariants: the handler gets either a summary or an error. It gets no more result parts once the query is stopped.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
-"""Runs each query on a node through the same steps, for every API.
+"""Runs SQL queries on a node. Every query takes the same steps, whichever API it came from.
 
-    confirm the caller -> middleware -> delay after failures -> a slot -> the engine -> record
-
-Invariants: every query is recorded once, in the audit log and the history, before the API gets its outcome. Nothing
-that is recorded holds a literal of its text or the value of a parameter.
+The service confirms the caller's credential, applies the request middleware, and delays a caller who has failed too
+often. It then waits for a slot (a place under the concurrency limit), runs the query in the engine, and records it.
+Invariants: every query is recorded once, in the audit log and the history, before the API gets its outcome. These
+records never contain a literal from the query text or the value of a parameter.
 """
 
 from __future__ import annotations

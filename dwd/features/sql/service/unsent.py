@@ -1,6 +1,6 @@
-"""Limits the rows that are buffered for slow clients.
+"""Limits the memory used by result rows that are waiting to be sent to slow clients.
 
-Query slots do not bound these rows, because a query ends before its last batch is sent.
+The limit on concurrent queries does not bound this memory, because a query ends before its last batch is sent.
 """
 
 from __future__ import annotations

@@ -1,9 +1,10 @@
 """Accounts for each user's daily queries and scanned bytes across all nodes.
 
-Each run of a daemon keeps one record a day in the control group, named "DAY/RUN", and nobody else writes it. The record
-holds totals, so writing it twice does no harm. A user's charge is the sum over all records of the day.
-
-Hazard: a node learns of other nodes' charges up to SAVE_SECONDS late, and a crash loses that much of its own.
+Each daemon process writes its own record for each day to the control group. The record is named "DAY/RUN", where RUN
+identifies the process. It holds totals rather than increments, so writing it twice does no harm. A user's usage is the
+sum over all records of the day.
+Hazard: usage is saved only every SAVE_SECONDS. A node therefore sees other nodes' usage up to that much later, and a
+crash loses the usage counted since the last save.
 """
 
 from __future__ import annotations

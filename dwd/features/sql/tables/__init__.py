@@ -1,4 +1,5 @@
-"""Makes the rows of the system tables in the daemon. See docs/design/sql.md.
+"""Produces the rows of the system tables. It runs in the daemon. See docs/design/sql.md.
 
-Invariant: if a permission or a node is missing, the query fails. No row or value is silently omitted.
+Invariant: if the caller lacks a permission, or a needed node is unreachable, the query fails. No row or value is
+silently omitted.
 """

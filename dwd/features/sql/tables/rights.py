@@ -1,4 +1,8 @@
-"""Authorizes table scans. An operator needs access to the equivalent admin API method (`dwd.api.plugins.access`)."""
+"""Authorizes scans of system tables.
+
+Each kind of scan corresponds to an admin API method. An operator may run the scan only if `dwd.api.plugins.access`
+allows that operator to call the method.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
 """The processes that run queries. Only they import DuckDB, Arrow and sqlglot. See docs/design/sql.md.
 
-Hazard: a worker can open no file, so it can import nothing. Whatever a query needs is imported by the template.
+Hazard: a sandboxed worker cannot open Python's files, so any import in it fails. Workers are forked from a template
+process, which must import everything that a query needs.
 """

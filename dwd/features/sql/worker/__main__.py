@@ -1,8 +1,8 @@
 """The entry point of the template process, which forks the query workers.
 
 The daemon starts it with `python -m dwd.features.sql.worker VERSION DESCRIPTOR DIRECTORY LOW_PRIORITY`.
-
-Hazard: a daemon of any release may start this file after an upgrade. The first argument must therefore never change.
+Hazard: after a package upgrade, a daemon that still runs another release may start this file. The first argument must
+therefore always be VERSION, so that the mismatch can be detected.
 """
 
 import os

@@ -1,6 +1,7 @@
-"""Triggers the libraries' lazy initialization in the template, because a worker cannot import anything.
+"""Triggers the libraries' lazy imports and initialization in the template process, from which the workers are forked.
 
-Hazard: nothing here may leave a thread behind, because the template forks.
+A sandboxed worker cannot import anything, so this must happen before the fork.
+Hazard: nothing here may leave a thread running, because a process with threads cannot fork safely.
 """
 
 from __future__ import annotations

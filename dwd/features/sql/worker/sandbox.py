@@ -1,10 +1,12 @@
 """Sandboxes a worker before it receives a query, in case the query escapes from DuckDB.
 
-Which steps succeed depends on the kernel and the daemon's privileges. The worker reports them to the daemon.
-
+Which protections can be applied depends on the kernel and the daemon's privileges. The worker tells the daemon which
+ones are active.
 Source: namespaces(7), user_namespaces(7), capabilities(7), prctl(2), getrlimit(2), sched(7), seccomp(2), clone(2).
-Hazard: most steps bind only the calling thread and those that it starts later. So they come before any thread does.
-Hazard: a seccomp filter cannot read the flags of clone3. On ENOSYS the C library falls back to clone.
+Hazard: most protections apply only to the calling thread and to the threads that it starts later. They must therefore
+be applied before any other thread starts.
+Hazard: a seccomp filter cannot read the flags of clone3, so it cannot tell a new thread from a new process. The filter
+therefore fails clone3 with ENOSYS. The C library then falls back to clone, whose flags the filter can read.
 """
 
 from __future__ import annotations

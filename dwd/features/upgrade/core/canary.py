@@ -1,12 +1,13 @@
-"""Compares the canary node with its peers, which still run the old release. The canary fails for these reasons:
+"""Compares the canary, which is the first upgraded node, with its peers, which still run the old release.
 
-    restart    one of its processes exited unexpectedly, even once
-    errors     it fails over 1 % of its requests, and 3 times the share of its peers
-    latency    for some operation, its 90th percentile is 3 times that of its slowest peer, and 25 ms more
-    memory     it keeps outgrowing its largest peer, and is a quarter and 64 MiB above it
+The canary fails if any of these is true:
+* One of its processes exited unexpectedly, even once.
+* Its error rate is over 1 %, and over 3 times that of its peers.
+* For some operation, its 90th percentile latency is 3 times that of its slowest peer, and also 25 ms higher.
+* Its memory keeps growing relative to its largest peer, and exceeds that peer's by both 25 % and 64 MiB.
 
-The canary and its peers are measured over the same period. Load, a slow disk elsewhere and careless clients hit the
-peers too, so they are not held against the canary.
+The canary and its peers are measured over the same period. High load, a slow disk elsewhere or faulty clients affect
+the peers too, so they do not fail the canary.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Decides whether an upgrade may begin. Each pre-flight check is a pure function of previously gathered facts.
 
-Invariant: a check whose facts could not be gathered has failed.
-A check can be waived only if an operator may know better, or may accept the risk (docs/design/upgrades.md).
+Invariant: a check fails if its facts could not be gathered. An operator can waive some failed checks. These are the
+checks where the operator may have better information, or may accept the risk (docs/design/upgrades.md).
 """
 
 from __future__ import annotations

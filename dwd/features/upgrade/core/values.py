@@ -1,6 +1,7 @@
 """Defines an upgrade as the control group stores it: its spec, its phase, and the progress of each node.
 
-Hazard: daemons of two releases read these stored classes (`dwd.meta.records`), so they may only gain fields.
+Hazard: during an upgrade, both the old and the new release read these stored classes (`dwd.meta.records`). Fields may
+be added, but never removed or changed.
 """
 
 from __future__ import annotations
@@ -63,7 +64,7 @@ class UpgradeSpec:
     waived: tuple[str, ...] = ()
     """The names of the pre-flight checks that may fail."""
     at_once: int | None = None
-    """The maximum number of nodes that are down together. The survival goals may allow fewer."""
+    """The maximum number of nodes that are down together. The buckets' failure tolerance may allow fewer."""
     leave_seconds: int = LEAVE_SECONDS
     """How long load balancers get to notice that a node is about to stop."""
 
@@ -202,8 +203,9 @@ class NodeUpgrade:
 def choose_defaults_version(newest: Upgrade | None, active: int) -> int:
     """Returns the cluster version that determines default values. This is normally the active version.
 
-    The exception is an upgrade that every node has completed, but that is not finalized. Its target's version then
-    applies, if it is higher. The exception does not cover an upgrade to this binary's own release series.
+    If every node has completed an upgrade that is not yet finalized, the version of the upgrade's target applies
+    instead. This requires that the target's version is higher, and that the target is not in this binary's own release
+    series.
     """
     if newest is None or newest.phase not in {Phase.UPGRADED, Phase.FINALIZING}:
         return active

@@ -1,11 +1,11 @@
 """Decides which nodes change their release next. A wave is a set of nodes that restart together.
 
-The order is recomputed before each wave, because leaderships move. A zone that was begun is finished first, and the
-zone of the control group's leader comes last. Within a zone, nodes that lead few groups come before nodes that lead
-many. The control group's leader comes last of all, and alone.
+The order is recomputed before each wave, because leaderships move. A partly upgraded zone is finished first, and the
+zone of the control group's leader comes last. Within a zone, nodes that lead few Raft groups come before nodes that
+lead many. The control group's leader comes last of all, in a wave of its own.
 
-All nodes of a wave are in one failure domain, and every bucket is meant to survive the loss of that domain. A wave
-never holds over a third of the nodes.
+All nodes of a wave are in one failure domain, of a kind whose loss every bucket is configured to survive. A wave never
+contains more than a third of the nodes.
 """
 
 from __future__ import annotations

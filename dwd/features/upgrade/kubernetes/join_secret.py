@@ -1,10 +1,13 @@
 """Manages the Secret `<StatefulSet>-lobby`, through which pods join the cluster (ADR 0170).
 
-    cluster      the id of the cluster, once there is one
-    pod.<name>   empty while that pod asks to join, then its token; the pod removes the key when it has joined
+The Secret has these keys:
 
-Invariant: the id is written once, by compare-and-swap, before the first pod's daemon runs. So a first pod that has
-lost its volume joins like any other, and does not create a second cluster behind the same Service.
+    cluster      the cluster's ID, once the cluster exists
+    pod.<name>   empty while that pod waits for a join token, then the token; the pod removes the key after joining
+
+Invariant: the cluster's ID is written once, by compare-and-swap, before the first pod's daemon runs. If the first pod
+later loses its volume, it finds the ID and joins like any other pod. It therefore never creates a second cluster behind
+the same Service.
 """
 
 from __future__ import annotations

@@ -1,9 +1,10 @@
-"""Lists, rehearses and runs the migrations of all groups, forward and backward.
+"""Lists, dry-runs, applies and reverts the migrations of all Raft groups.
 
 Invariants:
-* each migration is applied once and in order, which every group enforces itself (`dwd.meta.core.migrations`);
-* the control group changes its version first in both directions, because features read it and the others follow;
-* a rollback ends only when no replica and no log holds data or commands of a later version.
+* Each migration is applied once and in order. Every group enforces this itself (`dwd.meta.core.migrations`).
+* The control group changes its version first, both in an upgrade and in a rollback. Features read the control group's
+  version to decide what they may use, and the other groups follow that version.
+* A rollback ends only when no replica and no Raft log holds data or commands of a later version.
 """
 
 from __future__ import annotations

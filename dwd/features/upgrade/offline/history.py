@@ -1,10 +1,10 @@
-"""Records the offline migrations that this node has applied, in one file for each migration and target.
+"""Records the offline migrations that this node has applied. There is one record file per migration and migrated file.
 
-    data_dir/migrations/NUMBER-DIGEST.json    an `Applied`; DIGEST is the digest of its target
+    data_dir/migrations/NUMBER-DIGEST.json    an `Applied`; DIGEST is the digest of the migrated file's path
 
-Each store records its own format, so this history never decides what runs. It serves to reject a binary that lacks
-an applied migration, or has a different checksum for one.
-Invariant: a row is durable before its migration takes effect, and is deleted only after the migration is reverted.
+This history does not decide which migrations run, because each SQLite store records its own format. It is used only to
+reject a binary that lacks an applied migration, or has a different checksum for one.
+Invariant: a record is durable before its migration takes effect, and is deleted only after the migration is reverted.
 """
 
 from __future__ import annotations

@@ -1,9 +1,10 @@
-"""Takes snapshots (images) of a node's files for trials and dry runs, even while the daemon runs.
+"""Takes snapshots (images) of a node's files, so that a new release or a migration can be tested while the daemon runs.
 
-An image shares the blocks of the original where the file system can do that (XFS, Btrfs, ZFS, bcachefs). Elsewhere it
-is a copy, and all copies together have a budget. Nothing here writes to an original.
+An image shares the blocks of the original where the file system supports that (XFS, Btrfs, ZFS, bcachefs). Elsewhere it
+is a full copy, and the total size of all copies is limited. Nothing here writes to an original.
 Source: ioctl_ficlone(2); https://sqlite.org/wal.html.
-Hazard: closing any descriptor of a file drops the process's locks on it. So the daemon itself must take no image.
+Hazard: the daemon's own process must never take an image. Closing any descriptor of a file drops all of the process's
+POSIX locks on that file, including those that SQLite holds.
 """
 
 from __future__ import annotations

@@ -1,15 +1,16 @@
 """Migrates one node's SQLite stores and settings file to the formats that the cluster's active version allows.
 
-Invariants: migrations run in order and once, because each store records its format. A store that fails does not block
-the others, and stays usable: a binary reads every format that it can migrate from.
-
 Each SQLite file is migrated while it is not in use. The work is done on a copy, which then replaces the file.
 
-    NAME              the store; nothing is written to it
-    NAME.migrating    the working copy; its table `migrating` says where it came from, and how far the work is
+    NAME              the store; the migration does not write to it
+    NAME.migrating    the working copy; its table `migrating` records the copy's origin and the progress so far
 
-Invariants: the store is intact in the old or the new format, whatever fails. A batch and its cursor are one
-transaction, so the work goes on after a crash at any row. A copy is begun anew if the store has changed since.
+Invariants:
+* Migrations run once and in order, because each store records its format.
+* After any failure, the store is intact in either the old or the new format. It stays usable, because a binary can read
+  every format that it can migrate from. The other stores are still migrated.
+* Each batch of rows is committed together with the progress record, so a migration resumes after a crash. If the store
+  has changed meanwhile, the migration restarts from a new copy.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""Upgrades a federation region by region, while the clients of each are served by the others."""
+"""Upgrades a federation one region at a time. While a region is upgraded, the other regions serve its clients."""

@@ -1,8 +1,9 @@
 """Runs this region's side of a multi-region upgrade.
 
-An admin consents to the upgrade. A coordinating job then claims the region, upgrades it, and sets its traffic weight
-for load balancers. Each region stores its own weight outside the federation config, so a change needs no majority of
-the regions.
+An admin of this region first consents to the upgrade. A coordinating job, which may run in another region, then claims
+this region, meaning that it takes exclusive control of the region's upgrade. The job upgrades the region, and sets the
+traffic weight that load balancers use for it. Each region stores its own weight outside the federation config. Changing
+a weight therefore does not need a majority of the regions.
 """
 
 from __future__ import annotations

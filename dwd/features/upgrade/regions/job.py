@@ -1,8 +1,9 @@
-"""Implements the job "upgrade.regions". For each region in turn, it moves the traffic away, upgrades the region, and
-moves the traffic back.
+"""Implements the job "upgrade.regions", which upgrades the regions of a federation one at a time.
 
-The stored rollout is the desired state, and every poll resends it to the region. So any runner can resume anywhere.
-Invariant: the job lowers the weight of one region at a time, and restores it however the job ends.
+For each region, it moves the traffic away, upgrades the region, and moves the traffic back. The job stores the desired
+state of each region, and resends it to the region on every poll. Any node can therefore take over the job at any point.
+Invariant: the job lowers the traffic weight of only one region at a time. It restores that weight whether it succeeds,
+fails or is canceled.
 """
 
 from __future__ import annotations
@@ -171,10 +172,10 @@ class _RolloutRun:
                 assert_never(leg.stage)
 
     async def _begin(self, leg: RegionStep, progress: RegionProgress) -> str:
-        """Starts a region's upgrade, or returns what blocks it. Repeats the pre-flight checks before moving any client,
-        because the plan may be days old.
+        """Starts a region's upgrade, or returns what blocks it.
 
-        The checks load every node for minutes, so they are skipped while the clients cannot leave anyway.
+        It repeats the pre-flight checks before moving any client, because the plan may be days old. The checks load
+        every node for minutes, so they are postponed while no other region can take the clients.
         """
         if not leg.in_place and progress.phase not in UPGRADED and (why := await self._find_drain_blocker(leg.region)):
             return why

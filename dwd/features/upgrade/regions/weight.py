@@ -1,6 +1,6 @@
-"""Tells load balancers which share of its usual clients this region should get.
+"""Computes this region's traffic weight: the percentage of its usual clients that load balancers should send to it.
 
-It reads the local replica of the control group, so it answers at once, even without a quorum.
+The weight is read from the local replica of the control group, so it is available at once, even without a quorum.
 """
 
 from __future__ import annotations

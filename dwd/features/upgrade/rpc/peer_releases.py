@@ -1,6 +1,6 @@
-"""Prevents this daemon from starting while another node runs a release that is over one series older.
+"""Prevents this daemon from starting while another node runs a release that is too old to work with it.
 
-A series can be skipped only by stopping the whole cluster.
+Nodes may differ by at most one release series (major.minor). To skip a series, the whole cluster must be stopped.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-"""Installs releases side by side on one machine, and supervises the daemon of the active one.
+"""Installs releases side by side on one machine, and supervises the daemon of the active release.
 
-`installer` installs a release. A switch request goes from `switcher` through `rpc` to the node's `supervisor`.
+Each installed release is called a slot. `installer` creates slots. A request to switch slots goes from `switcher`
+through `rpc` to the node's `supervisor`.
 """

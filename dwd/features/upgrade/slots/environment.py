@@ -1,8 +1,9 @@
-"""Builds a virtual environment from wheels, without pip or a network. The environment is built in a temporary
-directory, and runs from its final one.
+"""Builds a virtual environment from wheels, without pip or a network.
 
-Source: PEP 405 (pyvenv.cfg), and the PyPA's "Binary distribution format". Only what Python imports is unpacked: a
-slot has no use for the scripts, headers and data of its libraries. Every function may be repeated, and raises OSError.
+The environment is built in a temporary directory, and runs only after it is moved to its final path. Only importable
+files are unpacked, because dwd does not need the scripts, headers and data files of its libraries. Every function is
+safe to repeat, and may raise OSError.
+Source: PEP 405 (pyvenv.cfg), and the PyPA's "Binary distribution format".
 """
 
 from __future__ import annotations

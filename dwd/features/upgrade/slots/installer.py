@@ -1,7 +1,8 @@
-"""Installs a release from a signed artifact, or links to an environment that root has already created.
+"""Installs a release from a signed artifact, or links to a virtual environment that root has already created.
 
-A slot is built under a temporary name, synced, and renamed. A killed installation resumes after the last wheel that it
-unpacked. A failed one removes its files, so that a full disk gets its space back.
+The release's directory (its slot) is built under a temporary name, synced, and renamed. If the installation is killed,
+the next attempt resumes after the last unpacked wheel. If it fails with an error, it removes its files, so that a full
+disk gets its space back.
 """
 
 from __future__ import annotations

@@ -1,12 +1,17 @@
-"""Records which slot a node runs, in a directory beside the node's identity. The daemon's user can write to that
-directory, so it holds no code.
+"""Records which slot (installed release) a node runs.
 
-    active          a link to the slot
-    RELEASE.json    the activation record (`core.activation`); only that of the active one counts
-    lock            flocked by the one who may write: the supervisor, or a command while none runs
+The files are in a directory beside the node's identity files. The daemon's user can write to that directory, so it must
+hold no code.
 
-Invariants: a record is durable before the link names its release, so one rename switches both. Only the last part of
-the link's target is trusted, so write access here can only select an installed release.
+    active          a symbolic link to the slot
+    RELEASE.json    the release's activation record (`core.activation`); only the active release's record is used
+    lock            locked with flock by the only writer: the supervisor, or a command while no supervisor runs
+
+Invariants:
+* A release's record is durable before the link points to that release. One rename of the link therefore switches both
+  the release and the record.
+* Only the last path component of the link's target is used, as the release's name. Someone who can write to this
+  directory can therefore only choose among the installed releases.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
-"""Runs a daemon as a child of the supervisor. It starts on standby, and opens no data or ports until `leave_standby`.
+"""Runs a daemon as a child process of the supervisor.
 
-The supervisor takes the role of systemd: it receives the daemon's READY, STATUS and WATCHDOG (sd_notify(3)).
-`dwd.node.standby` is the child's side.
+The daemon starts on standby: it loads its code, but opens no data or ports until `leave_standby` is called. The
+supervisor takes the role of systemd, and receives the daemon's READY, STATUS and WATCHDOG messages (sd_notify(3)).
+`dwd.node.standby` implements the child's side.
 """
 
 from __future__ import annotations

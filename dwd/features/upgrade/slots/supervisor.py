@@ -1,10 +1,9 @@
-"""Keeps the daemon of the active slot running, and replaces it when another slot becomes active.
+"""Keeps a node's daemon running, and replaces it when another slot (installed release) becomes active.
 
-One loop reconciles the running daemon with that slot. A switch only changes a link, so it survives any crash. A new
-process loads its code and settings while the old one still serves. A release that fails to load therefore causes no
-interruption.
-
-Invariant: a daemon leaves standby only after its predecessor has exited.
+A symbolic link names the active slot. A switch only changes that link, so it survives any crash. One loop then makes
+the running daemon match the link. The new daemon loads its code and settings on standby, while the old one still
+serves. A release that fails to load therefore causes no interruption.
+Invariant: a new daemon leaves standby, and opens its data and ports, only after the old one has exited.
 """
 
 from __future__ import annotations

@@ -1,9 +1,10 @@
 """Matches components against advisories, and decides the outcome of the scan.
 
+A scan is incomplete if advisories may be missing, for example because a source failed. Its `doubts` give the reasons.
 Invariants:
-* An incomplete scan (one with `doubts`) is never clean or tolerated.
-* An incomplete scan keeps the earlier findings of components that are still there. A failed advisory source
-  must not make them look fixed.
+* An incomplete scan never has the outcome CLEAN or TOLERATED.
+* An incomplete scan keeps the earlier findings of components that are still installed. Otherwise a failed source would
+  make those vulnerabilities look fixed.
 """
 
 from __future__ import annotations

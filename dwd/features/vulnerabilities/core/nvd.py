@@ -1,9 +1,9 @@
 """Parses responses of the National Vulnerability Database (NVD), which covers native libraries and scores most CVEs.
 
-Many CVEs have no product identifier (CPE). They apply to the versions that their authors list, or to all if unclear.
-
+Many CVEs have no product identifier (CPE). Such a CVE is taken to affect the versions that its authors list. If that
+list is unclear, it is taken to affect all versions.
 Source: NIST, "CVE API" 2.0; NIST IR 7695 for the names of products (CPE).
-Hazard: conditions such as "only on Windows" are ignored, so such a CVE is reported on every system.
+Hazard: conditions such as "only on Windows" are ignored, so a CVE with such a condition is reported on every system.
 """
 
 from __future__ import annotations

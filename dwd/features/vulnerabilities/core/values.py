@@ -1,6 +1,7 @@
-"""Defines components, advisories, findings and scans.
+"""Defines the values of vulnerability scanning: components, advisories, findings and scans.
 
-Hazard: a `Scan` is kept as JSON by nodes, by dwctl and by people. Its types may only gain fields, with defaults.
+Hazard: nodes, dwctl and users store a `Scan` as JSON, and later releases read it back. Its types may therefore only
+gain fields, and each new field needs a default.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""Asks OSV, NVD and the package index."""
+"""Fetches vulnerability advisories from online sources: OSV, NVD and the Python package index."""

@@ -1,9 +1,10 @@
-"""Defines the messages that a client sends, and parses them from its byte stream.
+"""Defines the messages that a PostgreSQL client sends, and parses them from its byte stream.
 
-    the first ones   [4 length][4 code or version][body]
-    all others       [1 type][4 length][body]
+    startup messages   [4 length][4 code or version][body]
+    all others         [1 type][4 length][body]
 
-Numbers are big-endian. A length counts itself, but not the type. Text is UTF-8 and ends with a zero byte.
+Each field is shown with its size in bytes. Numbers are big-endian. The length includes the length field itself, but not
+the type byte. Text is UTF-8 and ends with a zero byte.
 
 Source: PostgreSQL manual, "Frontend/Backend Protocol", "Message Formats".
 """

@@ -1,6 +1,7 @@
-"""Turns the parameters of a Bind into values.
+"""Decodes the parameters of a PostgreSQL Bind message into Python values.
 
-A value that Python cannot hold exactly, such as an interval with months, stays text. The worker casts it.
+A value that Python cannot hold exactly, such as an interval with months, stays text. The query worker casts it later.
+The binary forms of numerics and arrays are, with each field's size in bytes:
 
     binary numeric   [2 count][2 weight][2 sign][2 scale] count x [2 digit of base 10,000]
     binary array     [4 dimensions][4 has NULL][4 element's oid] dimensions x [4 length][4 lower bound], then values

@@ -1,7 +1,11 @@
-"""The state machine of a client that has signed in: simple and extended queries, pipelines and transactions.
+"""Implements the state machine of a signed-in PostgreSQL client: simple and extended queries, pipelines and
+transactions.
 
-Invariants: each Query and each Sync that is not skipped gets exactly one ReadyForQuery. After an error in the extended
-protocol, nothing is done up to the next Sync. Only a cursor WITH HOLD outlives its transaction.
+Invariants:
+* After an error in the extended protocol, all messages up to the next Sync are skipped.
+* Each Query and Sync message gets exactly one ReadyForQuery, unless the message is skipped.
+* Only a cursor WITH HOLD outlives its transaction.
+
 Source: PostgreSQL manual, "Frontend/Backend Protocol", "Message Flow".
 """
 

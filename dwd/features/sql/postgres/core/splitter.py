@@ -1,7 +1,8 @@
 """Splits a client's text into statements, and finds the query inside DECLARE and COPY.
 
-Invariants: the guard checks every query that is found here, so a wrong split cannot make anything else run. Spaces
-replace the text before a query, so that error positions match the client's text.
+Invariants:
+* The SQL guard later checks every query that is found here. A wrong split therefore cannot run a forbidden statement.
+* The text before an extracted query is replaced with spaces, so that error positions match the client's text.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""Encodes result rows. DuckDB formats the values and Arrow carries them, so Python touches no single value."""
+"""Encodes result rows. DuckDB formats the values and Arrow holds them in batches, so no Python code runs per value."""

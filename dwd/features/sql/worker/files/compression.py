@@ -1,7 +1,8 @@
-"""Decompresses files, because DuckDB skips gzip checksums and accepts truncated streams.
+"""Decompresses CSV and JSON files. DuckDB is not used for this, because it skips gzip checksums and accepts truncated
+streams.
 
-Hazard: plain gzip and zstd files that are truncated between members remain valid. bgzip and pzstd files reveal such
-truncation, and are checked.
+Hazard: a plain gzip or zstd file that is cut exactly between two members or frames is still valid, so that truncation
+goes undetected. Files written by bgzip and pzstd show where they must end, so they are checked for it.
 """
 
 from __future__ import annotations

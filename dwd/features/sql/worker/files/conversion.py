@@ -1,6 +1,6 @@
 """Builds the DuckDB expressions that convert a column's text values to its type, and check each value.
 
-A value that is ambiguous or does not fit fails only a query that uses its column.
+If a value is ambiguous or does not fit the type, the query fails. Queries that do not use that column are not affected.
 """
 
 from __future__ import annotations

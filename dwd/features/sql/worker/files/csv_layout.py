@@ -1,6 +1,7 @@
 """Detects a CSV file's dialect, its header, and any title lines above the header, from the file's first lines.
 
-Invariant: only lines above a header are skipped. If those lines could be data, the caller must set `skip`.
+Invariant: lines are skipped automatically only if they are above a header. If they could also be data rows, detection
+fails, and the user must set the `skip` option.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Normalizes a CSV file's line endings, and blanks lines that are not data rows.
 
-Invariants: nothing between quotes changes, and every line keeps its number, so DuckDB's errors name the right one.
+Invariants: quoted values never change. No line is added or removed, so the line numbers in DuckDB's errors match the
+original file.
 """
 
 from __future__ import annotations

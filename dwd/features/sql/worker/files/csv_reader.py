@@ -1,6 +1,7 @@
-"""Creates views over CSV files.
+"""Creates DuckDB views over CSV files.
 
-DuckDB's auto-detection is off. DuckDB only splits rows by the given dialect, and dwd's expressions convert the values.
+DuckDB's auto-detection is off. This package detects the dialect and the column types itself. DuckDB only splits the
+rows into text fields, which the expressions from `conversion` then convert.
 """
 
 from __future__ import annotations
@@ -225,7 +226,11 @@ class _Group:
                 self._leave_undecided(key, position, best.doubt, option="dateformat")
 
     def _leave_undecided(self, key: str, position: int, why: str, option: str = "decimal_separator") -> None:
-        """Keeps a column as text. Refuses its values if the query converts, adds or sorts them."""
+        """Handles a column whose values could be read in more than one way.
+
+        If the user declared the column's type, or the query sorts it or computes with it, its values are rejected as
+        ambiguous. Otherwise the column stays text, and the user gets a notice.
+        """
         if key in self.declared or position in self._sorted_positions or self._source.usage.depends_on_order(key):
             self.columns[key].mark_ambiguous(why)
         else:

@@ -1,7 +1,8 @@
 """Defines the notations in which text files write numbers, booleans, dates and times.
 
-Invariant: a notation converts only what it can convert without loss. The same pattern chooses it from a sample, in
-Python, and checks each value of the scan, in DuckDB. Both use RE2.
+Invariant: a notation converts only values that it can convert without loss. Each notation has one regular expression,
+which is used twice. Python matches it against a sample to choose the notation, and DuckDB matches it against every
+value in the scan. Both use RE2, so they agree.
 """
 
 from __future__ import annotations

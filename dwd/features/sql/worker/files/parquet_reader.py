@@ -1,8 +1,8 @@
-"""Creates views over Parquet files, and checks their schemas.
+"""Creates DuckDB views over Parquet files, and checks that the files' schemas agree.
 
-Without the check, DuckDB would cast every file to the columns of the first file. Files that share one schema go to
-DuckDB's reader unchanged. A file outside the sample is checked when DuckDB opens it, using the footer that DuckDB needs
-anyway.
+Without the check, DuckDB would cast every file to the columns of the first file. The schemas of a sample of the files
+are compared first. If they are equal, all files go to DuckDB's reader unchanged. Each file outside the sample is then
+checked when DuckDB opens it. That costs no extra read, because DuckDB needs the file's footer anyway.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""The file system `dwd://`, which holds the files that the query's patterns have found, and nothing else.
+"""Implements the file system `dwd://` for DuckDB. It contains only the files that the query's patterns have matched.
 
-DuckDB calls it from many threads at once. It never expands a pattern, so a key may hold any character.
+DuckDB calls it from many threads at once. The file system never expands wildcards in a path, so a key may contain any
+character.
 """
 
 from __future__ import annotations

@@ -1,6 +1,8 @@
-"""Writes the rows of COPY TO STDOUT, each as a CopyData message: [d][4 length][row].
+"""Encodes the rows of COPY TO STDOUT. Each row is a CopyData message: the byte "d", a 4-byte length, and the row.
 
-    binary   [11 signature][4 flags][4 length of extensions], rows as in DataRow, [2 the number -1]
+The binary format adds a header and a trailer. Each field is shown with its size in bytes:
+
+    [11 signature][4 flags][4 length of extensions], rows as in DataRow, [2 the number -1]
 
 Hazard: drivers expect the binary header in the same message as the first row.
 Source: PostgreSQL manual, "COPY", "File Formats".

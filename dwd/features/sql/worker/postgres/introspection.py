@@ -1,6 +1,7 @@
-"""Rewrites the SQL idioms that drivers use to read the catalog.
+"""Rewrites the SQL idioms that PostgreSQL drivers use to read the system catalog, so that DuckDB can run them.
 
-This precedes `check_postgres`. Invariants: an edit holds no value, and the guard checks the edited text.
+This step runs before `check_postgres`.
+Invariants: an edit never inserts a parameter value. The SQL guard checks the text after the edits.
 """
 
 from __future__ import annotations

@@ -1,9 +1,8 @@
 """Substitutes placeholders for missing parameter values, so that a statement can be described before it is run.
 
 DuckDB cannot bind some statements without the values, such as those that call read($1).
-
-Invariant: a query with placeholders never returns rows. The session rejects a later result whose types differ from the
-described types.
+Invariant: a query with placeholders is only described, and never returns rows. When the statement later runs with real
+values, its column types may differ from the described ones. The session then rejects the result.
 """
 
 from __future__ import annotations

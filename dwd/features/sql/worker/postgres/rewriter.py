@@ -1,6 +1,7 @@
 """Rewrites the PostgreSQL syntax that DuckDB cannot parse.
 
-Invariants: an edit holds only constants, never a value. The guard checks the edited text, so no edit is trusted.
+Invariants: an edit inserts only constant text, never a parameter value. The SQL guard checks the text after the edits,
+so a faulty edit cannot bypass it.
 """
 
 from __future__ import annotations

@@ -1,9 +1,8 @@
-"""Finds the types of expressions by having DuckDB bind small queries, without running them.
+"""Finds the types of expressions by having DuckDB bind small probe queries, without running them.
 
-In those queries, NULLs of the right type stand in for the columns.
-
-Invariants: the guard checks the names in every query before DuckDB binds it. Each view of files is bound at most once,
-and only if the type of a column is needed.
+In a probe query, each column is replaced by a NULL of the same type.
+Invariants: the SQL guard checks the table and function names in every probe query before DuckDB binds it. A view over
+files is bound at most once, and only if the type of one of its columns is needed.
 """
 
 from __future__ import annotations

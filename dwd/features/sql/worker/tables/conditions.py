@@ -1,7 +1,8 @@
 """Converts a SQL condition into a scan filter that keeps at least the rows for which the condition is true.
 
-Invariant: only a test that is never true for NULL may restrict a column. The filter therefore stays correct for tables
-in outer joins. An unrecognized condition keeps every row, even under NOT.
+Invariant: a test is used to restrict a column only if the test is never true for NULL. An outer join replaces a
+filtered-out row with NULLs, and those fail the test just as the row would have. An unrecognized condition keeps every
+row, even under NOT.
 """
 
 from __future__ import annotations

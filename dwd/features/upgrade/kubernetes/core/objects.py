@@ -15,7 +15,7 @@ Document = dict[str, Any]
 
 DAEMON = "dwd"
 PREPARE = "prepare"
-"""The names of the daemon's container and of the init container in the Helm chart."""
+"""The name of the init container in the Helm chart. DAEMON is the name of the daemon's container."""
 
 
 class Resource(Enum):

@@ -1,7 +1,10 @@
-"""Decides which job controls a region's upgrade, and the region's traffic weight.
+"""Decides which job controls a region's upgrade, and the region's traffic weight. That control is called a claim.
 
-Invariants: only one job controls a region at a time. A runner that lost its lease is fenced once its successor has made
-contact. A region keeps its clients while no other region can take them.
+Invariants:
+* Only one job controls a region at a time.
+* When another node takes over a job, its requests carry a higher lease epoch. After the first such request, the region
+  rejects requests from the job's former node.
+* A region keeps its clients while no other region can take them.
 """
 
 from __future__ import annotations
@@ -68,7 +71,8 @@ def acquire_claim(consent: Consent, warrant: Warrant, *, asker: Region, own: Reg
 def with_traffic_weight(claim: Claim, percent: int, now_ms: int) -> Claim:
     """Returns the claim with a new traffic weight, and updates the time from which SLOs are evaluated.
 
-    SLOs are counted per minute. If the weight falls, the current minute is skipped, because it includes earlier misses.
+    SLOs are counted per minute. If the weight falls, evaluation starts with the next minute. The current minute still
+    includes errors from before the change.
     """
     if not 0 <= percent <= FULL:
         raise InvalidArgument("upgrade.weight", f"a weight must be between 0 and {FULL} percent")

@@ -1,9 +1,12 @@
 """Decides when an upgraded region gets more of its traffic back.
 
+The region's weight, in percent of its usual traffic, rises in these steps:
+
     0 -> 5 -> 10 -> 25 -> 50 -> 75 -> 100 % -> done
 
-Each weight is held for a while, and some need an approval. A missed SLO resets the region to 0 at once, and voids all
-approvals. Only an operator restarts the ramp.
+The region stays at each weight for a set time, and some weights need an operator's approval. If the region misses an
+SLO, its weight drops to 0 at once and all approvals are canceled. The weight then stays at 0 until an operator restarts
+the ramp.
 """
 
 from __future__ import annotations

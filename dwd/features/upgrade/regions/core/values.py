@@ -1,6 +1,7 @@
 """Defines the stored state of a multi-region upgrade, both in the coordinating region and in each upgraded one.
 
-Hazard: daemons of two releases read these stored classes (`dwd.meta.records`), so they may only gain fields.
+Hazard: during an upgrade, both the old and the new release read these stored classes (`dwd.meta.records`). Fields may
+be added, but never removed or changed.
 """
 
 from __future__ import annotations

@@ -1,5 +1,6 @@
-"""Verifies an artifact's manifest, which lists a release and its wheels' hashes. Only the manifest is signed.
+"""Verifies an artifact's manifest, which names a release and lists the hashes of its wheels.
 
+Only the manifest is signed. The wheels are verified through its hashes.
 Invariant: a manifest is parsed only after its signature has been verified with a trusted key.
 """
 

@@ -1,4 +1,7 @@
-"""Makes arithmetic on floats fail where it overflows or underflows. It checks a chain of operators only once."""
+"""Adds checks that make float arithmetic fail on overflow or underflow, as it does in PostgreSQL.
+
+A chain of operators, such as a * b * c, gets a single check on its final result.
+"""
 
 from __future__ import annotations
 

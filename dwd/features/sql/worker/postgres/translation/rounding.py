@@ -1,6 +1,8 @@
 """Rounds quotients and averages to 14 significant digits where they are compared, grouped, rounded or printed.
 
-DuckDB holds such a `numeric` as a DOUBLE. Arithmetic and subqueries pass on all of its digits, so 1 / 3.0 * 3 is 1.
+In PostgreSQL these values have the type `numeric`, but DuckDB computes them as DOUBLEs. The rounding hides the
+floating-point error. Values are not rounded inside arithmetic or when a subquery passes them on, so 1 / 3.0 * 3 is
+still 1.
 """
 
 from __future__ import annotations
