@@ -1,5 +1,6 @@
-"""The consistency level `strong`: a majority of regions decides each change of each key (docs/design/consistency.md).
+"""Implements the consistency level `strong`, in which a majority of regions decides each change of each key.
 
-Client requests enter at `writer` and `reader`, and those of other regions at `voter`. A `Pact` is the config of one
-strong bucket. Its `era` is its epoch. A `Decree` is a Paxos value, and a draft is a write that awaits its vote.
+Client requests enter at `writer` and `reader`. Requests from other regions enter at `voter`. A bucket with this level
+is called a strong bucket, and a `Pact` is its config. The field `era` is that config's epoch. A `Decree` is a Paxos
+value, and a draft is a write that awaits its vote. See docs/design/consistency.md.
 """

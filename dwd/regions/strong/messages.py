@@ -1,4 +1,7 @@
-"""The requests between regions about strong buckets. None contains an object's data or headers."""
+"""Defines the requests that regions exchange about strongly consistent buckets.
+
+No request contains an object's data or headers.
+"""
 
 from __future__ import annotations
 
@@ -47,7 +50,8 @@ class AskToEnact(Ask[VoterReply]):
 class AskNews(Ask[NewsPage]):
     """Asks a region for a page of changed keys from all its shards.
 
-    `shown` lists the changes that the caller has applied. The region clears those first.
+    `shown` lists the changes that the caller has already applied. The region first removes those from its list of
+    changes that the caller lacks.
     """
 
     query: ListNews
@@ -89,7 +93,10 @@ class AskMemory(Ask[PactReadiness]):
 
 @frozen
 class AskToRecount(Ask[VoterReply]):
-    """Asks a region to discard the votes that it is counting, because the caller may have forgotten how it voted."""
+    """Asks a region to restart the Paxos rounds that it is running, and to discard the replies collected so far.
+
+    The caller may have forgotten how it voted, so its earlier replies must not count toward a majority.
+    """
 
     bucket: str
     era: int

@@ -1,4 +1,8 @@
-"""Transfers the data of strong writes: copies pending writes to a second region, and fetches chosen ones."""
+"""Transfers object data between the regions of a strongly consistent bucket.
+
+Before Paxos decides a write, its data is copied to a second region. After Paxos has chosen the write, a region that
+lacks the data fetches it.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +32,10 @@ HEAD_START_SECONDS = 2.0
 WATCH_SECONDS = 1.0
 """How often a transfer checks that the other region still answers. A healthy transfer may take a long time."""
 DEFERRED_PAUSES = (0.05, 0.2, 0.5, 1.0, 2.0, 4.0)
-"""The retry delays in seconds. A transfer is deferred while the feed or another request is sending the same bytes."""
+"""The delays in seconds between attempts of a transfer that was deferred.
+
+A transfer is deferred while background replication or another request is sending the same bytes.
+"""
 
 
 class PayloadTransfer:

@@ -1,8 +1,9 @@
-"""Runs Paxos for one key at a time.
+"""Implements the Paxos proposer for strongly consistent buckets. Each key is decided separately.
 
 Any node of any region that stores the bucket can propose. There is no leader and no lease.
 
-Invariant: every value that is returned was chosen, and includes all that were chosen before the call began.
+Invariant: every value that a call returns was chosen by Paxos. It includes the effect of every value that was chosen
+for the key before the call began.
 """
 
 from __future__ import annotations

@@ -103,9 +103,8 @@ class QuorumClient:
     async def ask_majority(self, pact: Pact, request: Ask[A], *, deadline: float) -> list[A]:
         """Sends the request to all voters, and returns the answers as soon as a majority has replied.
 
-        The request is repeated if a voter began to recover lost votes in the meantime.
-
-        Raises Unavailable geo.no_quorum, geo.relearning.
+        The request is repeated if a voter began to recover lost votes in the meantime, because that voter may have
+        forgotten its answer. Raises Unavailable geo.no_quorum or geo.relearning.
         """
         while True:
             await self.require_initial_data(pact)

@@ -1,7 +1,7 @@
 """Applies the values that Paxos has chosen to this region, so that its shards can serve linearizable reads.
 
-Invariant: shards expose only chosen values, and never go backward. So their answer was current at some moment during
-the request.
+Invariant: a shard exposes only chosen values, and never replaces one with an older one. A request first applies the
+latest chosen value and then reads the shard. So what it reads was current at some moment during the request.
 """
 
 from __future__ import annotations
@@ -104,9 +104,9 @@ class StrongReader:
         return changes[-1].key if len(changes) == NEWS_MAX else "", not remaining.news
 
     async def _has_not_begun(self, pact: Pact) -> bool:
-        """Returns whether strong consistency is still being enabled and is waiting for this region.
+        """Returns whether strong consistency is still being enabled, and this region is not yet ready for it.
 
-        In that case, no region has activated it yet.
+        Activation waits for every region, so no region can have made a strongly consistent write yet.
         """
         return pact.state is PactState.OPENING and not await self._quorums.has_initial_data(pact)
 

@@ -1,10 +1,15 @@
-"""Turns a bucket's strong consistency on and off. The federation config records the progress, so any node can continue.
+"""Turns a bucket's strong consistency on and off.
+
+The federation config records the progress, so any node can continue the change. Below, a holder is a region that stores
+the bucket, and a plain write is a write without a Paxos vote.
 
 Invariants:
-* a strong config becomes active only after every shard of every region refuses plain writes, and all earlier ones have
-  reached all holders, whose trees are equal. So all holders start from the same objects;
-* by then each region has sent the holders a watermark. So they detect any stale disk that would accept plain writes;
-* a strong config ends only after no voter accepts new writes, and every holder has applied all accepted ones.
+* Strong consistency becomes active only after every shard of every region refuses plain writes. All earlier plain
+  writes must have reached all holders, and the holders' Merkle trees must be equal. So all holders start from the same
+  objects.
+* Before activation, each region sends the holders a new watermark (progress counter). If the region later restarts on
+  older disks, which would accept plain writes, the holders detect it from that counter.
+* Strong consistency ends only after all voters refuse new writes, and every holder has applied all accepted writes.
 """
 
 from __future__ import annotations
@@ -122,7 +127,7 @@ class Switch:
     async def describe_absent_voters(self, pact: Pact, *, relearn_without: Sequence[str] = ()) -> str:
         """Describes the voters that cannot vote now, and why. Raises InvalidArgument.
 
-        Voters that are relearning may skip the regions in `relearn_without`.
+        It also allows voters that are recovering lost votes to finish without the regions in `relearn_without`.
         """
         federation = self._quorums.federation()
         voters = bucket_config.voters(federation.charter, pact)

@@ -1,8 +1,9 @@
-"""Counts and limits the Paxos rows that voting regions keep for deleted keys.
+"""Counts and limits the Paxos state that voting regions keep for deleted keys, one database row per key.
 
-Quotas also limit these rows. Otherwise a user could fill the voters' disks without exceeding a quota.
+A bucket's quota also limits the number of these rows. Otherwise a user could fill the voters' disks by creating and
+deleting keys, without ever exceeding the quota.
 
-Hazard: the count lags, so a bucket can exceed its limit by the keys deleted during one pass.
+Hazard: the rows are counted by a background scan, so a bucket can exceed its limit by the keys deleted during one scan.
 """
 
 from __future__ import annotations

@@ -1,14 +1,17 @@
-"""Keeps a region from voting while it may have lost votes, and recovers them from the other voters.
+"""Keeps a region from voting while it may have lost Paxos votes, and recovers them from the other voters.
 
-Outdated disks look like current ones. So a node cannot tell from its disks after a restart that no vote was lost.
+Outdated disks look like current ones. So after a restart, a node cannot tell from its disks that no vote was lost.
 
 Invariants:
-* a node trusts its votes only if, since its start, it has relearned or a recovered local node has confirmed them;
-* every other holder aborts its running vote counts before any vote is copied. So a majority that includes a lost
-  vote was complete by then, and another of its voters reports it;
-* a voter reports what it has even while it is recovering, so regions that start together do not wait for each other.
+* After it starts, a node trusts the region's votes only once it has recovered them from the other voters.
+  Alternatively, another node of the region that already trusts them can confirm them.
+* Before any vote is copied, every other region that stores the bucket restarts the Paxos rounds that it is running. So
+  a lost vote can be part of a majority only if that majority was already complete. Another voter of that majority then
+  reports the same vote.
+* A voter reports its votes even while it is recovering, so regions that start together do not wait for each other.
+
 Source: Michael et al. 2017, "Recovering shared objects without stable storage".
-Hazard: a vote is lost if all who cast it go back to old disks before one of them has relearned.
+Hazard: a vote is lost if all regions that cast it go back to old disks before any of them has recovered it.
 """
 
 from __future__ import annotations
@@ -47,7 +50,7 @@ _log = structlog.get_logger("dwd.strong")
 
 @dataclass(slots=True, kw_only=True)
 class _RecoveryState:
-    """The recovery progress for one strong bucket. None of it may outlive the process."""
+    """The recovery progress for one strong bucket. It must never be persisted, because each start needs a new check."""
 
     sure: bool = False
     doubted: int = 0

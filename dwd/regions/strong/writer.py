@@ -1,6 +1,9 @@
-"""Writes to a strong bucket: stores a pending write (draft), copies its data to a second region, then runs Paxos.
+"""Writes to a strongly consistent bucket.
 
-Invariant: a draft is proposed only once its bytes are safe. So whoever finds the accepted value can finish the write.
+A write is first stored as a pending write (draft). Its data is then copied to a second region, and Paxos decides it.
+
+Invariant: a draft is proposed only after its data has been copied. So any proposer that finds the accepted value can
+finish the write, even if the writer's region is lost.
 """
 
 from __future__ import annotations

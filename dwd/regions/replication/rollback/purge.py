@@ -1,9 +1,11 @@
 """After this region restarts on stale disks, removes the versions that a peer had received and has since deleted.
 
 Invariants:
-* a version is removed only if it had reached the peer, and the peer stores the whole bucket;
-* its tombstone ranks right after it, so it deletes no other write in any region;
-* in a strong bucket versions are withdrawn instead, since only a vote may give a key a later write ID.
+* A version is removed only if it had reached the peer, and the peer stores the whole bucket. Otherwise its absence in
+  the peer would not prove a deletion.
+* The tombstone of a removed version is ordered directly after that version, so it deletes no other write in any region.
+* In a strongly consistent bucket, the local copy is dropped (withdrawn) without a tombstone. A tombstone needs a new
+  write ID, and in such a bucket only a Paxos vote may assign one.
 
 Hazard: a peer that has lost an old version without noticing is assumed to have deleted it.
 """
@@ -112,8 +114,9 @@ class Purge:
     def _with_voter(self, pact: Pact) -> Purge:
         """Returns a copy of this purge whose peer is one of the strong bucket's voting regions.
 
-        A peer that joined the bucket later may lack objects. If all voters are fenced, the current peer is used anyway,
-        and each object that it lacks becomes a conflict record.
+        A peer that joined the bucket later may lack objects. Voters that are fenced (closed by a forced failover) are
+        not chosen. If all are fenced, the current peer is used anyway, and each object that it lacks becomes a conflict
+        record.
         """
         federation = self.meta.view.federation()
         voters = [peer for peer in (federation.peers() if federation else ()) if peer.number in pact.holders]
@@ -127,8 +130,8 @@ class Purge:
     async def _find_unvoted(self, page: Sequence[Sighting]) -> list[Copy]:
         """Returns this region's unreplicated writes in the page that the peer has not seen.
 
-        All writes from before the bucket became strong reached the peer. It has either seen them or collected their
-        tombstones.
+        Such writes must have bypassed the vote, because every write from before the bucket became strong has reached
+        the peer. The peer either still knows such an earlier write, or has deleted it and collected its tombstone.
         """
         lowest = lowest_dot(self.own.number)
         own = (
@@ -180,7 +183,8 @@ class Purge:
     async def _purge_unmatched(self, unmatched: Sequence[Sighting]) -> None:
         """Deletes the entries that the peer has deleted.
 
-        A later write by the peer is merged as usual, unless it may follow a deletion whose tombstone was collected.
+        If the peer has a later write instead, the entry stays and replication merges the two as usual. But if the peer
+        may have deleted the entry before that write, and collected the tombstone, the entry is deleted too.
         """
         if delivered := [entry for entry in unmatched if self._was_delivered(entry)]:
             pairs = list(await self._fetch_peer_states(delivered))
@@ -194,8 +198,9 @@ class Purge:
     async def _keep_conflicts_resolved(self, overruled: Mapping[Sighting, Stamp]) -> None:
         """Writes tombstones for conflict records that the peer has closed, so that catching up does not recreate them.
 
-        `overruled` maps each former winner to the write ID of its resolution. The winner's conflict record cannot have
-        been closed before that resolution.
+        `overruled` holds local versions that won a conflict, but that the peer has since replaced by resolving it. It
+        maps each to the write ID of that resolution. The version's conflict record cannot have been closed earlier than
+        that.
         """
         local = await find_entries(
             self.meta, self.row.name, (entry.slot for entry in overruled), deadline=self._new_deadline()

@@ -1,12 +1,12 @@
 """Detects stale disks with watermarks: counters that a region first stores, and then sends to a peer.
 
-If a peer remembers a higher watermark than the region has stored, the region's disks are stale.
+If a peer remembers a higher watermark than the region has stored, the region's disks are stale. A watermark also lists
+the periods in which the region ran (uptimes), and says up to which time the peer had acknowledged its writes.
 
-Invariant: a region increments its counter only after checking that the peer has no higher one. So continuing to run
-cannot hide a rollback.
-
-Invariant: only one copy of a region runs at a time. So all writes during a watermark's uptimes were on the disks whose
-backlogs it describes.
+Invariant: a region increments its counter only after checking that the peer has no higher one. So a region on stale
+disks cannot count past the peer's value and hide the rollback.
+Invariant: only one copy of a region runs at a time. So a write made during a watermark's uptimes was made on the disks
+that produced the watermark. The watermark's statement about acknowledged writes therefore covers that write.
 """
 
 from __future__ import annotations
@@ -70,8 +70,8 @@ class Watermark:
     def proves_delivery(self, changed: Stamp) -> bool:
         """Returns whether this watermark proves that the peer had acknowledged the change with timestamp `changed`.
 
-        Change timestamps follow those of other regions, so they can be ahead of the local clock. No other copy of this
-        region starts within that skew.
+        A timestamp can be ahead of the local clock, because it must exceed those received from other regions. So each
+        uptime is extended by SKEW_MS_MAX. This assumes that no other copy of this region starts within that time.
         """
         unix_ms = stamp_ms(changed)
         in_uptime = any(span.from_unix_ms <= unix_ms <= span.until_unix_ms + SKEW_MS_MAX for span in self.uptimes)
@@ -192,7 +192,8 @@ class Watermarks:
     def why_unconfirmed(self) -> str:
         """Returns a warning that this region's disks may be stale, or an empty string.
 
-        The warning applies if no peer has answered since startup, unless all peers are fenced.
+        The warning applies if no peer has answered since startup. There is none if every peer is fenced (closed by a
+        forced failover).
         """
         if not (self._started_alone and self._is_unconfirmed()):
             return ""

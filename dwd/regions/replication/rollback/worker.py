@@ -1,7 +1,8 @@
-"""Sends this region's watermarks to its peers, and catches up when a peer proves that its disks are stale.
+"""Sends this region's watermarks (progress counters) to its peers, and recovers from stale disks.
 
-Catching up has two steps. First, with replication blocked, the purge deletes what the peer has deleted. Then
-replication resumes until a comparison finds nothing missing. Clients are refused during both steps.
+The disks are stale if a peer remembers a higher watermark than they hold. Catching up then has two steps. First, with
+replication blocked, this region deletes what the peer has deleted (the purge). Then replication resumes until a
+comparison with the peer finds nothing missing. Clients are refused during both steps.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Opens and closes strong-bucket configs (`Pact`), and computes their quorums as regions join and leave."""
+"""Creates and ends the config (`Pact`) that makes a bucket strongly consistent, and computes the bucket's quorums.
+
+A config is "opening" while strong consistency is being enabled, then active, and "closing" while it is being disabled.
+"""
 
 from __future__ import annotations
 
@@ -77,7 +80,8 @@ def quorum(charter: FederationConfig, pact: Pact) -> int:
 def copies(charter: FederationConfig, pact: Pact, writer: Region) -> int:
     """Returns how many regions, including the writer, must store the data of a write.
 
-    Fenced regions do not count, but a fenced writer still needs a second region.
+    Other regions are not counted while they are fenced (closed by a forced failover). The writer is always counted, so
+    a fenced writer still needs a copy in a second region.
     """
     others = {region.number for region in _unfenced_voters(charter, pact)} - {writer.number}
     return min(COPIES, 1 + len(others.intersection(pact.holders)))
