@@ -1,11 +1,16 @@
 """Limits the bytes in flight with a fair-queuing semaphore. Callers wait for capacity until their deadline.
 
-Failing at once would make a busy device look broken, which would divert writes and degrade reads. A `line` is a FIFO
-queue for one request or device. Lines are served round robin, so a line waits for at most one grant to each other line.
+Failing at once would make a busy device look broken, which would divert writes and degrade reads.
 
-Invariants: at most `limit` is held, except by a single larger holder. No line holds more than `of_one_max`. A waiter
-that times out or is canceled leaves nothing behind. A stalled holder may lend its bytes back, so that a hung device
-does not block others. Lent bytes are counted separately, up to another `limit`.
+Each request or device waits in its own FIFO queue, called a `line`. The queues are served round robin. So the head of a
+queue waits for at most one grant to each other queue.
+
+Invariants:
+* At most `limit` bytes are reserved. A single larger reservation is granted only when it is alone.
+* No queue holds more than `of_one_max` bytes, except with a single larger reservation.
+* A waiter that times out or is canceled leaves nothing behind.
+* A stalled holder may let others use its reserved bytes (lend them), so that a hung device does not block others. Lent
+  bytes are counted separately, up to another `limit`.
 
 Source: round robin between queues, as in Nagle, "On Packet Switches with Infinite Storage" (RFC 970).
 """
@@ -159,7 +164,6 @@ class ByteBudget:
 
     @property
     def waiter_count(self) -> int:
-        """The number of waiters."""
         return self._waiting
 
     @property

@@ -1,6 +1,7 @@
 """Wakes background workers after a change in this process that may have created work for them.
 
-There is one signal for the whole process. A needless notification only costs some polling (`dwd.runtime.quiet`).
+There is one signal for the whole process. Workers on an idle node sleep instead of polling (`dwd.runtime.quiet`). A
+needless notification is harmless: it only makes them poll again for a while.
 """
 
 from __future__ import annotations

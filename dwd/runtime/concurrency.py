@@ -11,8 +11,8 @@ from dwd.base.errors import DwError
 FAN_OUT_MAX = 256
 """The default concurrency limit.
 
-It is high because an unresponsive node holds a slot until its call times out. With a low limit, the calls to a lost
-zone would time out one after another.
+It is high because a call to an unresponsive node counts against the limit until it times out. With a low limit, the
+calls to a lost zone would time out one after another.
 """
 
 A = TypeVar("A")

@@ -1,6 +1,6 @@
-"""Schedules a worker's delivery rounds, and tracks each destination's backoff.
+"""Starts one delivery task per destination for a background worker, and tracks each destination's backoff.
 
-The worker decides what a round sends and where its cursor is stored.
+Each run of such a task is called a round. The worker decides what a round sends, and where it records its progress.
 
 Invariant: a destination has at most one round running, in its own task, so no destination waits for another.
 """

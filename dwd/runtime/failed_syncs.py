@@ -1,8 +1,8 @@
 """Prevents data that a failed sync has lost from being read back as if it were durable.
 
 After a failed sync, Linux keeps the lost pages in its cache and marks them clean. Reads return them, and the next sync
-succeeds, until the pages are evicted or the machine reboots. So a file is never synced twice after a failure, and a
-file that is appended to is read from the disk when it is opened.
+succeeds, until the pages are evicted or the machine reboots. So dwd never retries a failed sync. And when it opens a
+file to append to it, it drops the cached pages and reads what the disk really holds.
 """
 
 from __future__ import annotations

@@ -1,10 +1,12 @@
-"""Persists the schedule and cursor of full scans (passes) of stored data, so that a restart repeats or skips none.
+"""Saves the schedule and position of full scans (passes) of stored data, so that they survive a restart.
 
-    NAME.json                  a `Pass`
-    NAME.UNIX_MS-NUMBER.note   a finding made at that time, which the pass must check again later
+A restart then neither skips a pass nor starts it over. Each pass has these files:
 
-Losing or damaging a file only repeats work. Periods are in wall time, because uptime may never reach a day. They only
-schedule work: an elapsed period never proves that the work is safe to do.
+    NAME.json                  its progress, a `Pass`
+    NAME.UNIX_MS-NUMBER.note   a note: a finding made at that time, which the pass must check again later
+
+Losing or damaging a file only repeats work. The period between passes is measured in wall time, because a process may
+never run for a whole day. Wall time can jump, so an elapsed period only schedules work, and never proves it safe.
 """
 
 from __future__ import annotations

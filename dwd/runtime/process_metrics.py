@@ -47,7 +47,8 @@ STARTS = counter(
 STANDARD: list[Instrument] = []
 """The `process_*` and `python_gc_*` metrics that stock dashboards expect. `watch_process` fills this list.
 
-Only `/metrics` serves them. They are not registered, so that the history and OTLP do not hold the same figures twice.
+Only `/metrics` serves them. They repeat figures of dwd's own metrics, so they are not registered. That keeps the
+duplicates out of the metrics history and the OTLP export.
 """
 
 _DESCRIPTORS, _TASKS, _PAGES = Path("/proc/self/fd"), Path("/proc/self/task"), Path("/proc/self/statm")

@@ -28,7 +28,7 @@ class Pulse:
             _ = await self._resumed.wait()
 
     async def wait(self, count: int = 1) -> None:
-        """Returns after `count` pulses, or as soon as the node becomes active."""
+        """Returns after `count` ticks, or as soon as the node becomes active."""
         for _ in range(count):
             if self.is_quiet:
                 _ = await self._fired.wait()

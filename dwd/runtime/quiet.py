@@ -1,10 +1,11 @@
 """Detects that a node is idle ("quiet"), so that its workers can sleep instead of polling.
 
-A node is quiet once it has passed all checks and seen no change (`dwd.runtime.changes`) for SETTLE_SECONDS.
+A node is quiet once two things have been true for SETTLE_SECONDS. No change was reported to `dwd.runtime.changes`, and
+every check registered with `QuietWatch.add_condition` has passed.
 
 Invariants:
-* a change ends a quiet period at once, and a failed check within CHECK_SECONDS;
-* changes wake the event loop at most once per quiet period, however many there are.
+* A change ends a quiet period at once. A failing check ends it within CHECK_SECONDS.
+* Changes wake the event loop at most once per quiet period, however many there are.
 """
 
 from __future__ import annotations
@@ -20,7 +21,8 @@ from dwd.runtime import changes
 SETTLE_SECONDS = 15.0
 """How long a node must see no change before it counts as idle.
 
-This must exceed each worker's delay in reacting to a change, unless that worker's `quiet_seconds` covers the delay.
+Some workers react to a change only after a delay. This time must be longer than that delay, or they would be asleep
+when the work is due. Alternatively, such a worker can limit its sleep with `quiet_seconds`.
 """
 CHECK_SECONDS = 2.0
 

@@ -1,9 +1,10 @@
-"""Distinguishes resource exhaustion from database failure in SQLite's errors.
+"""Tells whether a SQLite error means a lack of file descriptors or memory, rather than a failed database.
 
-SQLite opens the database, the WAL and the WAL index lazily. It reports a lack of descriptors only as a failure to open.
-It reports a lack of memory explicitly; any statement can fail that way and is then rolled back.
+SQLite opens the database, the WAL and the WAL index lazily. It reports a lack of descriptors only as a failure to open
+a file, so the free descriptors are counted after such an error. It reports a lack of memory explicitly. Any statement
+can fail that way, and is then rolled back.
 
-Hazard: a failed sync (SQLITE_IOERR_FSYNC) never counts as resource exhaustion, whatever its cause.
+Hazard: a failed sync (SQLITE_IOERR_FSYNC) may have lost data, so it never counts as a shortage, whatever its cause.
 """
 
 from __future__ import annotations

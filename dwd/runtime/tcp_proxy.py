@@ -1,6 +1,6 @@
 """Forwards a TCP connection, and delays, slows or holds back its bytes. Tests and `dwctl dev` inject faults with it.
 
-Invariants: bytes arrive in order or the connection ends; a connection holds a bounded number of them.
+Invariants: bytes arrive in order, or the connection ends. Each connection buffers a bounded number of bytes.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Creates thread pools with all threads started up front.
 
-Hazard: if an executor cannot start a thread on demand, `submit` raises although the work stays queued.
+Hazard: a pool that starts threads on demand can fail to start one. Its `submit` then raises, but the work stays queued
+and may still run. Starting all threads up front avoids that.
 """
 
 from __future__ import annotations

@@ -1,7 +1,9 @@
-"""Runs long computations on the event loop in bounded steps.
+"""Runs long computations on the event loop in short steps, so that they do not block other tasks.
 
-Invariants: the loop runs TURNS_FOR_OTHERS iterations between steps, however many computations are active. Computations
-alternate in arrival order. Each one's first step runs immediately, so a short computation never waits.
+Invariants:
+* The loop runs TURNS_FOR_OTHERS iterations between two steps, however many computations are active.
+* Computations take turns in the order of their arrival.
+* A computation's first step runs immediately, so a short computation never waits.
 """
 
 from __future__ import annotations

@@ -1,19 +1,22 @@
 """Records how to undo unsynced changes, so that tests can simulate a power loss in real processes.
 
 Killing a process does not test its syncs, because its writes survive in the page cache. In recording mode, each change
-first saves the old state in an undo directory, and a sync discards that record. After a kill, `drop_unsynced`
-restores the saved bytes and names, as a power loss would. Never record in production: it slows every write.
-Syncs of chosen directories can be ignored, as by a faulty disk. A valid test must detect the resulting data loss.
+first saves the old state in an undo directory, and a sync discards that record. After a kill, `drop_unsynced` restores
+the saved bytes and file names, as a power loss would. Never record in production: it slows every write.
+
+The syncs of chosen directories can be ignored, as a faulty disk would do. This checks the test itself, which must then
+detect the data loss.
 
 Processes that take turns in writing a file share one undo directory, because a sync covers the writes of them all.
 
 Layout of the undo directory:
-    data-D-I  for device D and inode I: end of the records u64 | then records:
+    data-D-I  the undo records of the file with device D and inode I: end of the records u64 | then records:
               size before u64 | offset u64 | length u32 | crc32 u32 | the old bytes
-    names     one line of JSON for each change of names: what to do to take it back
+    names     one line of JSON for each creation, removal or rename, which says how to undo it
     saved-P-N a file that was removed or replaced
     child-X   the undo directory of a child process, which holds a lock on it
-    roots     the directories that hold the data, one a line
+    roots     the directories that hold the data, one per line
+
 Hazard: the kill can truncate a record. Such a record is ignored, because its change had not begun.
 """
 

@@ -1,11 +1,12 @@
 """Runs a node's background workers: schedules them, paces them, retries failures and reports their status.
 
 Invariants:
-* a worker's `work` never runs twice at once;
-* a wake-up is never lost: one that comes while the worker works makes it run again;
-* `wake` ends only an idle wait. It never shortens a pause for pacing, throttling or backoff;
-* a worker stops polling only if the node has been idle since before its last run. A change shortens its sleep to
-  `idle_seconds`, so the worker reacts no later than by polling, and runs no more often.
+* A worker's `work` never runs twice at once.
+* A wake-up is never lost. If it arrives during `work`, the worker runs again.
+* `wake` ends only an idle wait. It never shortens a pause for pacing, throttling or backoff.
+* A worker replaces polling with a long sleep only if the node has been idle since before the worker's last run.
+* Any change on the node shortens that sleep to the polling interval, `idle_seconds`. So the worker reacts as soon as it
+  would by polling, and does not run more often.
 """
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
-"""Fake I/O interfaces that fail, slow down or record, for tests and drills. No other package imports this one.
+"""Provides fake I/O interfaces that fail, slow down or record, for tests and failure drills.
 
-It holds no tests, and nothing that a production daemon needs. Tests use the fakes directly. `daemon` is the command
-that runs a whole node (`dwd.node`) on them.
+The package holds no tests, and nothing that a production daemon needs. No other package imports it. Tests use the fakes
+directly, or run a whole node (`dwd.node`) on them with the command in `daemon`.
 """

@@ -1,10 +1,11 @@
 """Runs the daemon with fault injection or recording of unsynced writes, for test clusters and drills.
 
     python -m dwd.testing.daemon run --config FILE [--faults RULES] [--hurry-alerts]
-        [--record-unsynced DIR [--ignore-syncs PATH]]
+                                     [--record-unsynced DIR [--ignore-syncs PATH]]
 
-Otherwise it is the ordinary node (`dwd.node`). Faults are refused beyond loopback (`dwd.testing.faults`). After
-killing the daemon, a test simulates a power loss by undoing the recorded writes with `dwd.runtime.undo_log`.
+In all other respects it is the ordinary node (`dwd.node`). Fault injection is refused unless the node listens only on
+loopback addresses (`dwd.testing.faults`). After killing the daemon, a test simulates a power loss by undoing the
+recorded writes with `dwd.runtime.undo_log`.
 """
 
 from __future__ import annotations

@@ -1,17 +1,17 @@
 """Injects faults into development clusters: `python -m dwd.testing.daemon run --faults FILE`.
 
-They are refused on a node that listens beyond loopback.
+Fault injection is refused unless the node listens only on loopback addresses.
 
-FILE is JSON and is read again whenever it changes; all nodes of a cluster may share it. Every key may be absent:
+FILE is JSON and is read again whenever it changes. All nodes of a cluster may share it. Every key is optional:
 
-    {"cut":      [[SOURCE, TARGET], ...]            nothing passes from node SOURCE to node TARGET
-     "delay_ms": [[SOURCE, TARGET, MILLISECONDS]]   it passes later
-     "clock_ms": {NODE: MILLISECONDS}               the node's wall clock is so far ahead (or, negative, behind)
-     "full":     [NODE, ...]                        the node's files cannot grow, its databases neither
-     "sync_ms":  {NODE: MILLISECONDS}               each sync of the node's files takes so much longer
-     "slow_ms":  {NODE: MILLISECONDS}}              the node's devices answer so much later
+    {"cut":      [[SOURCE, TARGET], ...]            blocks all traffic from node SOURCE to node TARGET
+     "delay_ms": [[SOURCE, TARGET, MILLISECONDS]]   delays the traffic from SOURCE to TARGET
+     "clock_ms": {NODE: MILLISECONDS}               moves the node's wall clock ahead, or back if negative
+     "full":     [NODE, ...]                        keeps the node's files and databases from growing
+     "sync_ms":  {NODE: MILLISECONDS}               delays each sync of the node's files
+     "slow_ms":  {NODE: MILLISECONDS}}              delays each answer of the node's devices
 
-Nodes are named by their ids in hex. A write in progress is never seen: replace the file by renaming.
+Nodes are named by their IDs in hex. Replace the file by renaming, so that no node reads it half written.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Simulates a full disk for SQLite by wrapping another APSW VFS. It is for tests on development clusters.
 
-As on a real disk, what a file already has may be written over: only growth is refused.
+As on a real disk, a file's existing bytes can still be overwritten. Only writes that would grow a file are refused.
 """
 
 from __future__ import annotations
@@ -36,10 +36,10 @@ class _FullVfsFile(apsw.VFSFile):
         self._log = f"{name.filename() if isinstance(name, apsw.URIFilename) else name}-wal"
 
     def xLock(self, level: int) -> None:  # noqa: N802 - SQLite's name
-        """Takes a file lock, but refuses an exclusive lock while the disk is full. In WAL mode, this prevents the final
-        checkpoint of a closing connection.
+        """Takes a file lock, but refuses an exclusive lock while the disk is full.
 
-        On a real disk that checkpoint fails silently. APSW would raise the error of `xWrite` from `close`.
+        In WAL mode, this makes a closing connection skip its final checkpoint. On a real full disk, that checkpoint
+        fails silently. Here it would fail in `xWrite`, and APSW would raise that error from `close`.
         """
         if level == apsw.SQLITE_LOCK_EXCLUSIVE and self._is_full() and portable.exists(Path(self._log)):
             raise apsw.BusyError("the disk was told to be full")

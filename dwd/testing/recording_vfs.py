@@ -1,7 +1,7 @@
-"""Wraps SQLite's default VFS to record changes in the same undo log as `RecordingFiles`.
+"""Wraps SQLite's default VFS to record changes in the same undo log as `RecordingFiles`, for tests of power loss.
 
-Open databases with `vfs=RECORDING_VFS` after making one `RecordingVfs` and keeping it. Only for tests of power loss.
-The shared memory of WAL mode is not recorded: SQLite rebuilds it after a crash.
+Create one `RecordingVfs` and keep a reference to it. Then open databases with `vfs=RECORDING_VFS`. The shared memory of
+WAL mode is not recorded, because SQLite rebuilds it after a crash.
 """
 
 from __future__ import annotations

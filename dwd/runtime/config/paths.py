@@ -1,25 +1,25 @@
 """Defines the files in a node's identity and data directories.
 
 identity_dir/  identity.json, certificates, keys (dwd.net.pki.identity)
-               keyring.sealed      the cluster keys, sealed to this node
+               keyring.sealed      the cluster keys, encrypted for this node
                bootstrap.sealed    the first node's pending bootstrap commands; deleted once proposed
-               restore.sealed      the backup that a first node must still restore; gone once that job has begun
+               restore.sealed      the backup that a first node must still restore; deleted once the restore has begun
                joining.json        a join in progress, so that a retry keeps the same identity
                devices.json        which device ids this node's directories have held
-               peers.json          addresses of the other nodes, until the control group is reachable: a node that
+               peers.json          the other nodes' addresses, used until the control group is reachable; a node that
                                    lost its data needs them to report the loss
-               addresses.json      this node's announced address, and those of others that control does not
-                                   confirm (dwd.net.discovery)
-               removed.json        the cluster removed this node (dwd.node.membership.removal)
+               addresses.json      the address that this node announces, and addresses of other nodes that the control
+                                   group has not confirmed (dwd.net.discovery)
+               removed.json        records that the cluster removed this node (dwd.node.membership.removal)
                recovered.json      what `dwd recover-identity` did (dwd.node.identity.recoveries)
-               starts.json         which copy of each directory is the newest (dwd.node.data_dir.starts)
+               starts.json         the token expected in each directory's `started` file (dwd.node.data_dir.starts)
                slot/               which release this node runs under a supervisor (dwd.features.upgrade.slots.link)
 data_dir/      node.json           whose data this is, and its active version (dwd.node.data_dir.data_marker)
                lock                flocked by the running daemon
-               started             the token of the last start
-               downtimes.json      starts without the metadata copy (dwd.node.metadata_copy.downtimes)
-               recovery.json       the data's recovery epoch (dwd.raft.quorum_loss.epochs)
-               outage.json         this node has sent the alert that control has no quorum (dwd.features.alerting)
+               started             a token that changes at each start, so that an older copy of the directory is noticed
+               downtimes.json      downtimes before starts without the metadata copy (dwd.node.metadata_copy.downtimes)
+               recovery.json       the data's epoch of recovery from quorum loss (dwd.raft.quorum_loss.epochs)
+               outage.json         records a sent alert that the control group has no quorum (dwd.features.alerting)
                migrations/         the offline migrations that were applied here (dwd.features.upgrade.offline.history)
                images/             working copies for trials and dry runs (dwd.features.upgrade.offline.images)
                ballast             space that is released when the disk is full (dwd.meta.disk.ballast)
@@ -27,7 +27,7 @@ data_dir/      node.json           whose data this is, and its active version (d
                metrics.sqlite      the history of this node's metrics (dwd.features.metrics)
                last-scan.json      this node's last scan for vulnerabilities (dwd.features.vulnerabilities.watch)
                passes/             the progress of background scans (dwd.runtime.passes)
-               slo/                counts of SLOs that control does not have yet (dwd.features.slo.spool)
+               slo/                SLO counts not yet sent to the control group (dwd.features.slo.spool)
                audit/              events that are not yet in the audit log (dwd.features.audit.recording.spool)
                scratch/            temporary files of backups, drills and migration rehearsals
                sql/                spill files of queries that exceed their memory (dwd.features.sql.engine)

@@ -1,7 +1,10 @@
-"""Appends batches to a journal's segments, and syncs each before starting the next.
+"""Appends batches to a journal's segment files, and syncs each batch before starting the next.
 
-Invariants: an append is either durable on return or leaves nothing that recovery could mistake for a batch. A segment's
-header and directory entry are durable before its first batch. Its opening frames are durable before any other batch.
+Invariants:
+* An append is either durable on return, or leaves nothing that recovery could mistake for a batch.
+* A segment's header and directory entry are durable before its first batch is written.
+* The journal's owner can supply frames that start each segment (`SegmentPolicy.opening`). They are durable before any
+  other batch of that segment is written.
 """
 
 from __future__ import annotations

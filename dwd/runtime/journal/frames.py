@@ -1,8 +1,8 @@
 """Encodes and decodes journal batches and their frames (format version 1). A batch is one durable write.
 
 All numbers are big-endian. A batch starts at a multiple of BATCH_ALIGNMENT. A last frame of zeros extends it to a
-multiple of SECTOR_BYTES, so that an append never touches a sector that holds an acknowledged batch. Releases before
-1.3 wrote no such frame.
+multiple of SECTOR_BYTES, so that an append never touches a sector that holds an acknowledged batch. Releases before 1.3
+wrote no such frame.
 
     batch    0 sequence u64 | 8 length u32 | 12 frames u32 | 16 crc32c u32 | 20 head crc32c u32
             24 frame header, `frames` times
@@ -11,12 +11,14 @@ multiple of SECTOR_BYTES, so that an append never touches a sector that holds an
     header   0 kind u8 | 1 zeros (3) | 4 crc32c u32 of the payload | 8 group u64 | 16 replica u64
             24 payload length u32 | 28 zeros (4)
 
-`length` counts batch header, frame headers and payloads. The batch's crc32c covers bytes 0-15 and the frame headers,
-whose checksums cover the payloads. It is seeded with the journal id, segment number and offset. Therefore, a
-copy of a batch at another location is invalid, whether it is misdirected, stale or part of user data.
-Separate checksums distinguish a torn head (contents unknown) from a damaged payload (groups known), and let one frame
-be read and verified without its batch. The head's own crc32c (bytes 0-19, same seed) limits a search for a batch to one
-small checksum per offset, whatever length the bytes there claim.
+`length` counts the batch header, the frame headers and the payloads. There are three kinds of checksum:
+
+* The batch's crc32c covers bytes 0-15 and the frame headers. It is seeded with the journal ID, segment number and
+  offset. So a copy of a batch at another location is invalid, whether it is misdirected, stale or part of user data.
+* Each frame header holds the crc32c of its payload, so one frame can be read and verified without its batch. If only a
+  payload is damaged, the valid headers still tell which groups lost data. With damaged headers, that is unknown.
+* The head crc32c covers bytes 0-19, with the same seed as the batch's. A search for the next valid batch therefore
+  computes only one small checksum per offset, even if garbage there claims a huge length.
 """
 
 from __future__ import annotations
@@ -149,7 +151,7 @@ def encode_batch(
 
 @frozen
 class BatchShape:
-    """The fixed part of a batch's head, verified by its own checksum."""
+    """The fixed-size header at the start of a batch, verified by its own checksum."""
 
     sequence: int
     length: int

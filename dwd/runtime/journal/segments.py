@@ -4,7 +4,7 @@ A segment is a header page and then batches, up to zeros or the end of the file.
 
      0 magic "dwd-jrnl" | 8 format version u16 | 10 zeros (2) | 12 content length u32
     16 journal id (16) | 32 segment number u64 | 40 first sequence u64 | 48 zeros (4)
-    52 crc32c u32 over bytes 0-51 and the content | 56 content, the user's | zeros up to HEADER_BYTES
+    52 crc32c u32 over bytes 0-51 and the content | 56 content, from the owner | zeros up to HEADER_BYTES
 
 The header and the file name are both durable before the first batch is written. So a segment whose header does not
 verify and that holds nothing else was being created during a power loss. If it holds more, it is damaged.

@@ -1,11 +1,14 @@
 """Implements group commit: writes all queued frames as one batch, with one fdatasync.
 
-One worker thread owns the file. Submissions that arrive during a sync form the next batch. One call into the event loop
-completes a whole batch. The loop does the accounting, so the two threads share only a queue.
+One worker thread owns the file. Submissions that arrive during a sync form the next batch. After the sync, the thread
+makes one call into the event loop, which completes every submission of the batch. The loop tracks the queued bytes and
+frames, so the two threads share only a queue.
 
-Invariants: batch n+1 is written only after batch n is synced, so only the last batch can be torn. Sequence numbers rise
-by one. A failed submission leaves nothing in the journal. Submissions queued before a failure was reported fail too, so
-the journal never holds a later part without the earlier.
+Invariants:
+* Batch n+1 is written only after batch n is synced, so only the last batch can be torn. Sequence numbers rise by one.
+* A failed submission leaves nothing in the journal.
+* When a batch fails, all submissions queued before the event loop learns of it fail too. Their callers assumed that the
+  earlier frames would be written, so writing them would leave a gap.
 
 Hazard: after a failed sync the device's contents are unknown (dwd.runtime.os_files). The writer then rejects all
 appends and calls `on_fatal`. The node must stop and recover from what it can read back.

@@ -1,8 +1,9 @@
 """Limits the cardinality of a client-chosen label. The busiest values get their own series; the rest share "other".
 
 Invariants:
-* at most NAMED_MAX values have series, and at most CANDIDATES_MAX are remembered;
-* no series ever decreases. An evicted value's series ends and cannot restart for ABSENT_SECONDS.
+* At most NAMED_MAX values have their own series, and request counts are kept for at most CANDIDATES_MAX others.
+* No series ever decreases. When a busier value replaces another, the replaced value's series ends. It cannot start
+  again from zero for ABSENT_SECONDS, by which time Prometheus considers it stale.
 
 Source: Misra and Gries, "Finding repeated elements" (1982), with the decrements done in batches.
 """
@@ -18,7 +19,7 @@ OTHER = "other"
 NAMED_MAX = 100
 CANDIDATES_MAX = 2_000
 REVIEW_SECONDS = 60.0
-"""The interval at which the busiest values are chosen again and all weights are halved."""
+"""The interval at which the busiest values are chosen again and all request counts are halved."""
 CHANGES_MAX = 20
 """The most label values that one ranking may replace. Each replacement creates new series in every metrics store."""
 ABSENT_SECONDS = 300.0

@@ -1,15 +1,15 @@
 """Configures logging to stderr, one event per line: colored text on a terminal, otherwise JSON.
 
 Modules call `structlog.get_logger("dwd.<package>")` and log events with fields: `log.info("elected", group=1, term=4)`.
-`node` always is this node, by its configured name: another node is `peer=hex_id(node)`, or is called by its role.
-Context that many lines share (request_id, group, term) is bound with `structlog.contextvars.bound_contextvars`.
-Lines of libraries that use the standard library's logging come out in the same form.
+The field `node` always holds this node's configured name. For another node, use `peer=hex_id(node)` or a field named
+after its role. Context that many lines share (request_id, group, term) is bound with
+`structlog.contextvars.bound_contextvars`. Libraries that use the standard library's logging get the same format.
 
-Invariant: the value of a field whose name says that it is a secret never reaches the output, at any depth; nor do the
-local variables of a traceback. Card numbers in any text are masked.
+Invariant: if a field's name marks it as a secret, its value never reaches the output, however deeply it is nested.
+Tracebacks omit local variables. Payment card numbers in any text are masked.
 
-Lines of one logger and event share a budget (`LogBudget`), so event names must be constant. Debug lines are exempt.
-Each (logger, event) pair has its own token bucket, so a flood of one event does not hide the others.
+Output is rate limited (`LogBudget`), except for debug lines. Each (logger, event) pair has its own token bucket, so a
+flood of one event does not hide the others. Event names must therefore be constant.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Decides at the end of a request whether its trace is kept."""
+"""Decides at the end of a request whether its trace is kept, that is, exported to the OpenTelemetry collector."""
 
 from __future__ import annotations
 

@@ -1,9 +1,11 @@
 """Exports telemetry on a separate thread, so that a hung collector delays no request.
 
 Invariant: at most QUEUE_BYTES_MAX of traces and one snapshot of the metrics are queued. Unsendable data is dropped.
-A collector may also reject data in a call that succeeds, so the exporters read its answer.
+
+A collector may reject some data in a call that succeeds, so the exporters check its response.
 Source: opentelemetry-proto, `ExportTracePartialSuccess` and `ExportMetricsPartialSuccess`.
-Hazard: the library does not expose the response, so a private method is overridden. A test detects its removal.
+Hazard: the OpenTelemetry SDK does not expose that response, so the exporters override one of its private methods. A
+test fails if a new SDK version removes that method.
 """
 
 from __future__ import annotations
