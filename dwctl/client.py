@@ -24,7 +24,7 @@ from dwd.base import limits, wire
 from dwd.base.errors import DeadlineExceeded, DwError, OutcomeUnknown, SafetyRefused, Unavailable
 
 SERVER_NAME = "node.dwd"
-"""A DNS name every node's certificate carries: operators accept any node of their cluster."""
+"""The DNS name that every node's certificate carries, so that dwctl can verify any node by the same name."""
 CALL_SECONDS = 30.0
 STREAM_SECONDS = 3600.0
 TRUST_SECONDS = 5.0

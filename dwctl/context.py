@@ -1,9 +1,10 @@
-"""Selects the cluster that a command connects to. `--context` takes precedence, then the variable `DWCTL_CLUSTER`, then
-the current context.
+"""Selects the cluster that a command connects to.
 
-A context is a cluster.json with node addresses and the path of the operator's certificate. Each named context is a file
-`NAME.json` under `$XDG_CONFIG_HOME/dwctl/contexts` that points to a cluster.json. The file `current` beside that
-directory names the default, which `dwctl context use` and `dwctl dev up` set.
+`--context` takes precedence, then the variable `DWCTL_CLUSTER`, then the current context.
+
+A context is a cluster.json file with node addresses and the path of the operator's certificate. Each named context is a
+file `NAME.json` under `$XDG_CONFIG_HOME/dwctl/contexts` that points to a cluster.json. The file `current`, next to that
+directory, names the current context. `dwctl context use` and `dwctl dev up` write it.
 """
 
 from __future__ import annotations

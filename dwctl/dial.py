@@ -2,8 +2,8 @@
 
 A dead first node therefore adds no delay, and a paused one adds a quarter of a second.
 
-Hazard: do not watch channel connectivity instead. grpc polls it in a thread that prints a traceback if the channel
-closes between polls. A pending call is canceled quietly.
+Hazard: each probe must be an RPC, not a subscription to the channel's connectivity state. grpc polls that state in a
+thread, which prints a traceback if the channel closes between polls. A pending RPC is canceled without any output.
 """
 
 from __future__ import annotations

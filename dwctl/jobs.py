@@ -1,10 +1,10 @@
-"""Plans, confirms, starts and follows jobs on behalf of commands.
+"""Plans, confirms, starts and follows the cluster's long-running jobs on behalf of commands.
 
-An interrupt leaves the job running. If the watched node fails, another is used.
+Interrupting dwctl leaves the job running. If the node that reports the job's progress fails, dwctl asks another node.
 
 Exit codes: 0 done, 1 failed, 4 refused by a safety check or the operator, 6 not finished. Code 8 means that the plan
-changed, another operator came first, or the job was canceled. With `--no-wait`, the command prints the job ID and exits
-0.
+changed, another operator made a conflicting change first, or the job was canceled. With `--no-wait`, the command prints
+the job ID and exits with 0.
 """
 
 from __future__ import annotations

@@ -2,8 +2,8 @@
 
 Results go to stdout. Progress and errors go to stderr.
 
-Invariant: everything that reaches a terminal is escaped here. Piped data is exact, except that CSV formulas are
-escaped.
+Invariant: control characters are escaped here before any text reaches a terminal. Piped data is unchanged, except for
+CSV cells that a spreadsheet would run as formulas.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Reports that dwctl and a node run different releases.
+"""Builds the warnings and errors for when dwctl and a node run different releases.
 
 A mismatch is not fatal, because newer releases only add fields to RPC messages.
 """

@@ -43,7 +43,8 @@ STATUS_SECONDS = 10.0
 class LazyClient:
     """A proxy for `AdminClient` that connects on first use, so a command can validate input or prompt first.
 
-    Hazard: the first use must come before the command starts threads, and outside of any handler of DwError.
+    Hazard: use it for the first time before the command starts threads, because connecting is not thread-safe. Do not
+    do so inside a `try` that catches DwError, which would mistake a failure to connect for a failure of the call.
     """
 
     def __init__(self, cleanup: ExitStack, context: str | None) -> None:

@@ -1,4 +1,4 @@
-"""Classifies commands by their effect, which determines their shared options.
+"""Classifies commands by their effect, which decides whether they get options such as --dry-run and --timeout.
 
 A command that is not listed here is assumed to change the cluster, through `AdminClient.change`.
 """

@@ -1,12 +1,12 @@
 """Expands a command's typed parameters into command-line options, and injects their values.
 
-| parameter | options | value |
-| `client: Client` | `--context` | a client that connects at its first use, and is closed after the verb |
-| `sink: Output` | `--json` | where the verb prints |
-| a dataclass | its fields | an instance of it |
-| `Annotated[a dataclass, "field", ...]` | these fields, in this order | an instance with defaults for the others |
+* `client: Client` adds `--context`. The value is a client that connects on first use, and is closed after the command.
+* `sink: Output` adds `--json`. The value is the object through which the command prints.
+* A dataclass parameter adds one option for each field. The value is an instance of the dataclass.
+* `Annotated[SomeDataclass, "field", ...]` adds only the named fields, in that order. Other fields keep their defaults.
 
-These options come after the command's own. Only a dataclass parameter with a default keeps its position.
+The added options come after the command's own options. As an exception, the options of a dataclass parameter that has a
+default value stay at that parameter's position.
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
-"""Parses simple command-line values without typer.
+"""Parses simple command-line values without typer, so that dwctl starts faster.
 
-typer imports pydantic to check any value, which costs more than importing grpc. Text, small numbers, choices and
-defaults need no such check. Everything else, and everything that is wrong, still goes to typer.
+typer imports pydantic to check any value, which takes longer than importing grpc. Text, small numbers, choices and
+defaults need no such check. All other values, including invalid ones, still go to typer.
 
-Hazard: this sets a private attribute of typer's parameters. If typer drops it, dwctl starts more slowly and
-loses the spellings of `dwctl.cmdline.spellings`. Tests detect that.
+Hazard: this sets a private attribute of typer's parameters. If a new typer version ignores that attribute, dwctl starts
+more slowly, and `dwctl.cmdline.spellings` no longer normalizes argument values. Tests detect that.
 """
 
 from __future__ import annotations

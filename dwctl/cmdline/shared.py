@@ -1,12 +1,11 @@
-"""Adds shared options to commands, depending on the options that they declare.
+"""Adds shared options to each command, depending on what it does and on the options that it declares.
 
-| a verb that | gets |
-| has `--json` | `--output`, `--quiet` |
-| changes something, and has no dry run of its own | `--dry-run` |
-| has `--wait` | `--timeout` |
-| plans a job | `--plan` |
+* A command with `--json` gets `--output` and `--quiet`.
+* A command that changes something gets `--dry-run`, unless it has its own.
+* A command with `--wait` gets `--timeout`.
+* A command that plans a job gets `--plan`.
 
-These values are not passed to the command. They are stored in the current `Invocation` while it runs.
+The values of these options are not passed to the command. They are stored in the current `Invocation` while it runs.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Suggests commands for an unknown noun or verb."""
+"""Suggests the command that the user may have meant after typing an unknown one."""
 
 from __future__ import annotations
 

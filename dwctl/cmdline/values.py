@@ -1,7 +1,8 @@
-"""Finds the values that complete an argument: the cluster's nodes, buckets, jobs and so on.
+"""Finds the values for shell completion of an argument: the cluster's nodes, buckets, jobs and so on.
 
-A child process asks the cluster and writes the answer into a cache. The shell waits for it for LIMIT_SECONDS at most,
-and then gets what the cache holds. The child keeps running, so a slow cluster's values are ready next time.
+A child process asks the cluster and writes the answer into a cache file. dwctl waits for the child for at most
+LIMIT_SECONDS, and then returns what the cache holds. The child keeps running, so a slow cluster's values are ready next
+time.
 
 Hazard: the child is forked, which is safe only because grpc has not been imported yet.
 """

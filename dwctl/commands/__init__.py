@@ -1,1 +1,4 @@
-"""The commands, grouped like the packages of dwd. Each noun is a module or a package, and each verb is a function."""
+"""The commands of dwctl, grouped like the packages of dwd.
+
+In a command such as `dwctl bucket create`, the noun (`bucket`) is a module or package, and the verb is a function.
+"""

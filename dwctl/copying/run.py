@@ -1,6 +1,7 @@
-"""Runs a copy in parallel, sending small files in batches and large files individually.
+"""Runs the uploads or downloads of a copy in parallel: small files in batches, and large files individually.
 
-No progress state is saved. A second run compares both sides, and so resumes where the first stopped.
+No progress is saved. A second run skips the files that already match their objects, and so resumes where the first run
+stopped.
 """
 
 from __future__ import annotations

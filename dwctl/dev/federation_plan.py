@@ -1,9 +1,11 @@
-"""Plans a development federation: its regions, their ports, and the routes of the relay between them.
+"""Plans a development federation: its regions, their ports, and the routes of the relay.
 
-DIR/federation.json   the regions; written after all other plans and before anything starts
-DIR/cluster.json      every node, and each region's S3 endpoints; as a context it stands for the first region
-DIR/eu/ ... ap/       an ordinary development cluster each
-DIR/_relay/           dwd.toml (routes), links.json (what was done to the links), dwd.log, dwd.pid
+The relay is a process that forwards all traffic between the regions, so that faults can be injected.
+
+    DIR/federation.json   the list of regions; written after the regions' own plans, and before anything starts
+    DIR/cluster.json      every node, and each region's S3 endpoints; as a dwctl context, it selects the first region
+    DIR/eu/ ... ap/       one ordinary development cluster for each region
+    DIR/_relay/           dwd.toml (routes), links.json (the faults injected into links), dwd.log, dwd.pid
 """
 
 from __future__ import annotations

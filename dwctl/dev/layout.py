@@ -1,7 +1,7 @@
-"""Defines a development cluster's directory layout, and the plan that `up` writes before starting anything.
+"""Defines a development cluster's directory layout, and the plan that `dwctl dev up` saves before starting anything.
 
-DIR/dev.json          the plan: nodes, ports, profile; written first, so every later step can be repeated
-DIR/cluster.json      what clients and dwctl read; written anew whenever processes come and go
+DIR/dev.json          the plan: nodes, ports, profile; written first, so that an interrupted start can be repeated
+DIR/cluster.json      what clients and dwctl read; rewritten whenever a process starts or stops
 DIR/operator/         authority.pem, operator.pem, operator.key, s3.json (first access key)
 DIR/tls/              s3.pem, s3.key: only after `up --tls`
 DIR/n1/ ... nK/       dwd.toml, identity/, data/, dwd.log, dwd.pid

@@ -1,8 +1,9 @@
 """Translates MinIO's lifecycle rules one by one, so that an unsupported rule does not block the others.
 
-MinIO writes these documents itself, so their elements have no namespace prefixes, attributes or comments.
+The XML is handled as plain text. That is safe because MinIO writes these documents itself, without namespace prefixes,
+attributes or comments.
 
-Invariant: a rewritten rule deletes nothing that MinIO would keep, and nothing sooner.
+Invariant: a translated rule never deletes what MinIO would keep, and never deletes anything sooner than MinIO would.
 """
 
 from __future__ import annotations

@@ -1,10 +1,9 @@
 """Translates MinIO's policies so that they produce the same access decisions in dwd.
 
-Apart from actions and conditions, MinIO departs from AWS in these ways, and dwd does not:
-
-* a user's policy sees a request for a bucket as the resource `BUCKET/`;
-* a resource without wildcards also matches with a final slash;
-* a bucket policy is consulted only for requests that are not signed.
+Other modules translate the actions and conditions. MinIO also differs from AWS and dwd in these ways:
+* In a user's policy, a request for a bucket is matched as the resource `BUCKET/`.
+* A resource without wildcards also matches with a final slash.
+* A bucket policy is consulted only for requests that are not signed.
 
 Invariant: if an exact translation is impossible, the result allows less. `describe_stricter_access` reports this.
 Source: Statement.IsAllowed, BPStatement.IsAllowed and Resource.Match in minio/pkg.

@@ -1,6 +1,7 @@
 """Identifies the source server of a migration by its address.
 
-The remote's name is not enough, because a remote can be renamed or pointed at another server.
+The cluster stores each external S3 server under a name, as a "remote". That name cannot identify the server, because a
+remote can be renamed or pointed at another server.
 """
 
 from __future__ import annotations

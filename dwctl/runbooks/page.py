@@ -1,4 +1,4 @@
-"""Shows runs and their steps: with colour on a terminal, as plain lines elsewhere."""
+"""Prints runbook runs and their steps: in color on a terminal, and otherwise as plain lines."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def show_step(step: pb.RunbookStep) -> None:
 def show_markdown(text: str) -> None:
     """Prints a runbook's description, rendered as Markdown on a terminal.
 
-    A description contains no parameter values, which Markdown rendering could alter.
+    Rendering could alter parameter values, but it is safe here because a description contains none.
     """
     if text and sys.stdout.isatty():
         from rich.markdown import Markdown

@@ -1,4 +1,7 @@
-"""The Python client: the admin API's methods, which `make proto` generates, with plans, jobs and waits."""
+"""Provides the Python client of the admin API.
+
+`make proto` generates one method for each RPC. This module adds planning and running jobs, and waiting for conditions.
+"""
 
 from __future__ import annotations
 

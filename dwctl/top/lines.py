@@ -1,4 +1,4 @@
-"""Measures, cuts and fills lines that are made of styled pieces."""
+"""Measures, truncates and pads the screen lines of `dwctl top`. A line is a list of (text, style) pairs."""
 
 from __future__ import annotations
 

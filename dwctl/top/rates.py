@@ -1,6 +1,7 @@
-"""Computes rates and latencies from the counters of two consecutive overviews.
+"""Computes the rates and latencies of `dwctl top` from the counters in two consecutive polls of the cluster.
 
-Each node's delta is divided by its own elapsed uptime, so late replies and clock skew do not distort rates.
+The increase of each node's counters is divided by the increase of that node's own uptime. So late replies and clock
+skew do not distort the rates.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""Waits for rolled-back nodes to restart after the job has ended.
+"""Waits for the nodes to restart after an upgrade was rolled back.
 
-A rollback is complete only when its last node is running again.
+The job can end before the last node has restarted, and the rollback is complete only when that node is running again.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""dwctl bucket survive: sets the survival goal of a bucket, and shows whether it is met."""
+"""dwctl bucket survive: sets which failure a bucket must survive (its goal), and shows whether the goal is met."""
 
 from __future__ import annotations
 

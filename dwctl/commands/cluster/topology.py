@@ -1,4 +1,7 @@
-"""dwctl topology: the failure domains, the survival goals of buckets, and autopilot."""
+"""dwctl topology: shows the failure domains, and whether each bucket survives the failures that it should.
+
+It also shows the state of autopilot, which automatically removes nodes that stay down.
+"""
 
 from __future__ import annotations
 

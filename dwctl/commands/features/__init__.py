@@ -1,1 +1,1 @@
-"""Commands for features, under the names that `dwd.features` gives them."""
+"""The commands for the features in `dwd.features`. Each module or package is named like its feature."""

@@ -1,4 +1,4 @@
-"""dwctl cluster tier: the customer tier, which gives other settings their defaults."""
+"""dwctl cluster tier: shows and changes the customer tier, a preset that supplies the defaults of other settings."""
 
 from __future__ import annotations
 

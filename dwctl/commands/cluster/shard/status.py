@@ -1,4 +1,4 @@
-"""dwctl shard list, show, hot, history and forecast."""
+"""dwctl shard list, show, hot, history and forecast: report on the shards' size, load and automatic changes."""
 
 from __future__ import annotations
 

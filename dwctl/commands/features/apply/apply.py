@@ -1,4 +1,4 @@
-"""dwctl apply: makes the cluster match cluster files."""
+"""dwctl apply: changes the cluster to match configuration files."""
 
 from __future__ import annotations
 

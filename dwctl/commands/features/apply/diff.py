@@ -1,4 +1,4 @@
-"""dwctl diff: compares cluster files with the cluster."""
+"""dwctl diff: compares configuration files with the cluster."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The commands for the retention of the audit log: its key, archive, legal hold and anchors."""
+"""Commands that manage the audit log's signing key, archive, legal hold and anchors.
+
+An anchor is a place outside the cluster that stores copies of the log's Merkle roots.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""dwctl security siem: manages the sinks that receive the audit log. Secrets are never passed as arguments."""
+"""dwctl security siem: manages the external systems (sinks) that receive the audit log.
+
+Secrets are never passed as arguments.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The verbs of dwctl audit, with their examples."""
+"""Registers the subcommands of `dwctl audit`, with their examples."""
 
 import typer
 

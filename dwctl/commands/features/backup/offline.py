@@ -1,7 +1,7 @@
-"""Does the work of the backup verbs that need no cluster.
+"""Implements the backup commands that need no cluster.
 
-This is the one module of dwctl that imports `dwd.features.backup`. Import it only inside a verb: it is slow
-to load.
+This is the only module of dwctl that imports `dwd.features.backup`, which is slow to load. So import this module only
+inside a command's function.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""dwctl backup open, export and import: the verbs that read a repository from this machine, without a cluster."""
+"""dwctl backup open, export and import: read a backup repository from this machine, without a cluster."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""dwctl compliance review: lists who has access, and records whether each holder keeps or loses it."""
+"""dwctl compliance review: lists everyone who has access, and records whether each keeps or loses it."""
 
 from __future__ import annotations
 
