@@ -1,4 +1,7 @@
-"""The extension points of the listeners. Those of the admin API are in `dwd.api.admin.points`."""
+"""The extension points through which features add to the S3 API, the REST API, the console and other listeners.
+
+The extension points of the admin API are in `dwd.api.admin.points`.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +29,7 @@ GUARDED_BUCKETS: ExtensionPoint[Callable[[ControlView, str], bool]] = ExtensionP
 Gateway workers consult the daemon about requests to such a bucket.
 """
 SESSION_LIMITS: ExtensionPoint[Callable[[AdminContext], float]] = ExtensionPoint()
-"""Hooks that return an idle timeout for sessions, in seconds."""
+"""Hooks that return an idle timeout for sessions, in seconds. The shortest timeout applies."""
 
 
 def session_seconds_max(context: AdminContext) -> float:

@@ -1,4 +1,7 @@
-"""Restricts the settings and workers that monitor operators. Only an admin may change or pause them."""
+"""Lets only admins change or pause the settings and workers that a feature lists in `Feature.admin_only`.
+
+Some of them, such as those of the audit log, record what operators do. An ordinary operator must not turn them off.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The dependencies of the admin API on a node."""
+"""Defines `AdminContext`, which gives admin operations access to a node's components, and the reports they return."""
 
 from __future__ import annotations
 
@@ -239,10 +239,11 @@ class AdminContext:
     child_processes: Callable[[], ChildProcesses] = ChildProcesses
 
     def deadline(self, seconds: float = OPERATION_SECONDS) -> float:
-        """Returns a deadline on the monotonic clock.
+        """Returns the time on the monotonic clock that lies `seconds` from now.
 
-        While a local group has no leader, the timeout is capped at LEADERLESS_SECONDS. An election takes less, and
-        without a quorum a longer wait is useless. Longer timeouts, such as those of transfers, are not capped.
+        While a local Raft group has no leader, the timeout is capped at LEADERLESS_SECONDS. An election finishes within
+        that time, and without a quorum a longer wait is useless. Timeouts above OPERATION_SECONDS, such as those of
+        transfers, are not capped.
         """
         host = self.host
         if seconds <= OPERATION_SECONDS and any(

@@ -1,7 +1,9 @@
-"""Admits nodes: issues join tokens to operators, and certificates and keys to a node that presents one.
+"""Admits new nodes to the cluster.
 
-A token holds a certificate that only permits a join request. The node proves possession of its own key. It gets a
-certificate from the authority (whose key is encrypted in the control group), and the cluster keys encrypted for it.
+An operator creates a join token, which holds a certificate that permits only a join request. The new node presents the
+token, and proves that it holds its own private key. In return it gets a node certificate, and the cluster's keys
+encrypted for that node. The certificate is signed by the cluster's CA, whose key is stored encrypted in the control
+group.
 """
 
 from __future__ import annotations
@@ -128,8 +130,9 @@ def _require_version(context: AdminContext, node: JoiningNode) -> None:
 
 
 def open_cluster_authority(context: AdminContext, topology: Topology) -> Authority:
-    """Decrypts the current certificate authority. Raises Corrupt, or Unavailable until the cluster's identity is
-    loaded.
+    """Decrypts the current certificate authority.
+
+    Raises Corrupt, or Unavailable until the cluster's identity is loaded.
     """
     cluster = topology.cluster
     if cluster is None:

@@ -1,7 +1,8 @@
-"""Admin operations on layouts: show, plan, apply and revert.
+"""Shows, plans, applies and reverts layouts. A layout is the versioned map that assigns blocks to devices.
 
-A plan is staged in the control group. Applying it compares the epoch and hash, so only the reviewed layout takes effect
-and no concurrent change is overwritten. A what-if plan is never staged.
+Planning stores the proposed layout in the control group, which is called staging it. Applying checks the staged
+layout's epoch (its version number) and hash. So only the layout that the operator reviewed takes effect, and no
+concurrent change is overwritten. A what-if plan, which assumes hypothetical changes, is never staged.
 """
 
 from __future__ import annotations
@@ -151,7 +152,7 @@ def get_current_layout(context: AdminContext) -> Layout | None:
 
 
 def choose_display_profile(context: AdminContext, name: str, layout: Layout) -> Profile:
-    """Returns the profile used to count a layout's slots: the named profile, or else the cluster's default."""
+    """Returns the profile for which each device's share of fragments is shown: the named one, or else the default."""
     topology = context.meta.view.topology()
     return choose_for_layout(
         Policy(profile=name or DEFAULT_PROFILE.effective_value(topology)), layout, topology

@@ -1,9 +1,10 @@
 """Restricts operators to a set of buckets, called their scope.
 
-Invariants: a scope belongs to an operator's name and public key. It is stored before the operator is added, so there is
-no moment at which a restricted operator has full access. The scope of an existing key is never rewritten, so a failed
-attempt to add an operator changes no scope. A scope survives revocation, because `dwd operator-issue` may reinstate the
-operator.
+Invariants:
+* A scope belongs to an operator's name and public key.
+* The scope is stored before the operator is added, so a restricted operator never has full access, even briefly.
+* The scope of an existing key is never rewritten, so a failed attempt to add an operator changes no scope.
+* A scope is kept when its operator is revoked, because `dwd operator-issue` may reinstate the operator.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The services of the storage system itself, and who may call each method. Features declare their own."""
+"""Declares the built-in services of the admin API, and who may call each method. Features declare their own."""
 
 from dwd.api.plugins.access import (
     ADMIN,

@@ -1,7 +1,8 @@
 """Lets operators sign in through an OIDC provider. A sign-in yields an API token that lasts a working day.
 
-Providers replicate between regions, but permission to operate a region does not. So each region stores its own sign-on
-settings. The settings and their tokens become invalid when any region deletes the provider or changes its issuer.
+OIDC providers are replicated between regions, but the permission to operate a region must not be. Each region therefore
+stores its own sign-on settings for a provider. If any region deletes the provider or changes its issuer, those settings
+and the tokens issued under them become invalid.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Waits for the control group to activate a version. That takes seconds once every node supports the version."""
+"""Waits for the control group to activate a version of its Raft commands, so that newer commands can be used.
+
+The control group activates a version within seconds, once every node supports that version.
+"""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """Protects the console from cross-site attacks with headers, cookies and origin checks.
 
 Source: OWASP's cheat sheets on CSRF and session management; W3C Fetch Metadata; RFC 6265.
-Hazard: browsers treat all ports of a host as one site, and the S3 port serves HTML that users stored. So SameSite is
-not enough, and the origin of every request is checked.
+Hazard: browsers treat all ports of a host as one site, and the S3 port serves HTML that users stored. A script in such
+HTML could call the console with the session cookie, despite SameSite. So the origin of every request is checked too.
 """
 
 from __future__ import annotations

@@ -1,7 +1,9 @@
-"""Streams the live parts of pages as server-sent events.
+"""Streams the parts of a console page that refresh themselves to the browser, as server-sent events.
 
-Invariants: a part is rendered once for all viewers with the same URL and role, and only while it has a viewer. A stream
-has no queue: a slow reader gets the newest HTML of each part. A stream never keeps its session alive.
+Invariants:
+* A part is rendered once for all viewers with the same URL and role, and only while it has a viewer.
+* A stream has no queue. A slow reader skips updates, and gets the newest HTML of each part.
+* An open stream does not count as activity, so it never prevents its session's idle timeout.
 
 Source: HTML Living Standard, 9.2 (the format of events).
 """

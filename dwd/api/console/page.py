@@ -45,7 +45,8 @@ class Arguments(dict[str, str]):
 class View:
     """One user's request for a page. Admin API calls are made with that user's role.
 
-    Hazard: a part is rendered once for all viewers of one role. It must show nothing that depends on `peer`.
+    Hazard: unless a page part is `personal`, it is rendered once and shared by all viewers with the same role. It must
+    then show nothing that depends on `peer`, the individual user.
     """
 
     api: Api

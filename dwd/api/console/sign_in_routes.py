@@ -1,9 +1,9 @@
-"""The addresses below /ui/sign-in, which need no session.
+"""Serves the URLs under /ui/sign-in, which need no session.
 
-GET  /ui/sign-in              the page
-POST /ui/sign-in              a one-time link, or a user and a key
-GET  /ui/sign-in/oidc/NAME    redirects to a provider, and handles its callback
-POST /ui/sign-in/device       the device flow of `dwctl login`: begins it, or with `handle` polls it
+* GET /ui/sign-in shows the sign-in page.
+* POST /ui/sign-in signs in with a one-time link, or with an API token's name and secret.
+* GET /ui/sign-in/oidc/NAME redirects to an OIDC provider, and handles the provider's callback.
+* POST /ui/sign-in/device starts the OIDC device flow of `dwctl login`, or polls it if the form has a `handle`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,9 @@
 """Defines which roles may call each method of a service. docs/rights.md lists all methods.
 
-Services that only nodes call are recognized by their package. A test fails for any method that neither declares its
-access nor belongs to such a service. Only admins let nodes join, because whoever runs a node holds the cluster's keys.
+Services that only nodes may call are recognized by their protobuf package. Every method of any other service must
+declare who may call it, and a test enforces that.
+
+Only admins may let a node join, because whoever runs a node holds the cluster's keys.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""The declarations of all features, by name. `dwd.node.features` registers them, once in each process.
+"""Holds the declarations of all features, by name. `dwd.node.features` registers them, once in each process.
 
-Invariant: a method that is not registered is refused, and a kind of job that is not registered is only for admins.
+Invariant: calls to an unregistered method are refused. Only admins may manage jobs of an unregistered kind.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Authenticates bearer tokens against the local replica of the control group.
 
 The replica's freshness is confirmed every second (`dwd.meta.freshness`), so a revoked token is refused within five
-seconds. A stale replica authenticates only status and recovery operations, which must work without a quorum.
-`dwd.api.plugins.access` makes the same exception for operators' certificates.
+seconds. While the replica is stale, tokens are accepted only for status and recovery operations, because these must
+work without a quorum. `dwd.api.plugins.access` makes the same exception for operators' certificates.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""The input of a handler, independent of any HTTP library. A handler returns a `dwd.api.s3.exchange.Reply`."""
+"""Defines `Exchange`, the request that a REST handler receives, independent of any HTTP library.
+
+A handler returns a `dwd.api.s3.exchange.Reply`.
+"""
 
 from __future__ import annotations
 

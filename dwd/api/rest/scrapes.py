@@ -1,9 +1,8 @@
 """Serves /metrics to unauthenticated clients, which may scrape very often or read very slowly.
 
-Only one rendering runs at a time, and all requests that arrived before it began share its text.
-
-At most SENT_MAX renderings are kept for slow clients. Beyond that, the responses that use the oldest rendering are
-aborted. An endless scrape therefore neither fills the memory nor blocks Prometheus.
+The metrics are rendered as text by one task at a time. All requests that arrived before a rendering began share its
+text. At most SENT_MAX such texts are kept for clients that are still reading. Beyond that, the responses that use the
+oldest text are aborted. A client that never finishes reading therefore neither fills the memory nor blocks Prometheus.
 
 Bucket names are hidden from clients on other machines, unless the settings allow them.
 """

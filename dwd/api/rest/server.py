@@ -1,10 +1,10 @@
-"""The REST listener: probes, metrics and the API.
+"""The HTTP listener that serves the REST API, health probes and metrics.
 
-A request is served in this order: admit (else 503, before a byte of its body is buffered), route, authenticate, check
-the rate limit, handle, answer. A client that asked for `100 Continue` gets it when its body is first wanted.
+A request is routed, admitted, authenticated, rate-limited and then handled. If it is not admitted, it gets 503 before
+its body is buffered. A client that asked for `100 Continue` gets it when the handler first reads the body.
 
-Invariants: every answer carries X-Request-Id; a failure is a problem document; nothing waits for a client longer than
-`idle_seconds`.
+Invariants: every response carries X-Request-Id. Every failure is reported as a problem document (RFC 9457). The server
+never waits for a client longer than `idle_seconds`.
 """
 
 from __future__ import annotations

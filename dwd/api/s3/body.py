@@ -1,15 +1,19 @@
-"""Reads a request body for the store: removes its framing, verifies it, and yields it in buffers.
+"""Reads the body of an upload: removes its chunk framing, verifies it, and yields it in buffers.
 
-A small body is read whole. For a larger body, the client's speed is measured at each block. A fast client's data fills
-one buffer per block, leased from the memory budget `filling`, and is hashed on a worker thread. A slow client's data is
-passed on as it arrives, and `dwd.objects.upload` bounds its memory. Only the `BodySource` times out a silent client.
+A small body is read whole. For a larger body, the client's speed is measured at the start of each storage block:
+* A fast client's data fills one buffer per block, and is hashed on a worker thread. The buffer is leased from the
+  memory budget `filling`.
+* A slow client's data is passed on as it arrives. `dwd.objects.upload` then bounds the memory that it uses.
 
-Invariants: a yielded buffer is never written again. `chunks` returns normally only if the length, signatures and
-digests were right. When memory is scarce, a leased buffer waits for its client for at most FILL_STEPS intervals of
-`step_seconds`.
+A client that sends nothing is timed out by the `BodySource`, not by `UploadBody`.
 
-Hazard: the source of a forwarded request loses bytes if its `read` is canceled. So a separate task fills each block,
-and completes its current read even if the partial block was already passed on.
+Invariants:
+* A yielded buffer is never written again.
+* `chunks` returns normally only if the length, signatures and digests were right.
+* When memory is scarce, a leased buffer waits for its client for at most FILL_STEPS intervals of `step_seconds`.
+
+Hazard: if another process forwards the request, canceling `BodySource.read` loses bytes. So a separate task fills each
+block, and completes its current read even if the partial block was already passed on.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Maps dwd errors to S3 error codes, HTTP statuses and error documents.
 
-An error is looked up by its code first, then by its class. Messages from below the object API are hidden, so a client
-learns what to do but not which node failed.
+An error is looked up by its code first, then by its class. The messages of internal errors, such as those of Raft or of
+devices, are replaced. A client thus learns what to do, but not which node failed.
 
 Source: AWS "Error responses" (list of error codes).
 """

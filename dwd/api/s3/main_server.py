@@ -1,4 +1,4 @@
-"""Interfaces for forwarding S3 requests to the daemon's main server or to another region."""
+"""Interfaces for forwarding S3 requests: from a gateway worker process to the daemon, or to another region."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Runs HTTP requests through the middleware, and maps each S3 operation to its effect."""
+"""Runs HTTP requests through the middleware, which checks and audits them.
+
+It also maps each S3 operation to its effect: a category, such as read or list, that decides which checks apply.
+"""
 
 from __future__ import annotations
 

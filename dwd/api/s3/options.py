@@ -69,7 +69,5 @@ class GatewayOptions:
     """Whether to log every request, at about 0.1 ms of CPU each. 5xx responses are logged even when this is off."""
 
     def transfer_seconds(self, size: int) -> float:
-        """Returns the timeout for an operation that transfers `size` bytes. Time spent waiting for the client is
-        excluded.
-        """
+        """Returns the timeout of an operation that transfers `size` bytes. Waiting for the client does not count."""
         return self.operation_seconds + size / self.transfer_bytes_per_second_min

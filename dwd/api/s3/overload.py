@@ -1,7 +1,7 @@
-"""Queues requests while the node is so busy that consensus falls behind.
+"""Queues S3 requests while the node is so busy that its Raft groups fall behind.
 
-Lower concurrency keeps event loop iterations short. No request is rejected, because a client that retries
-costs more than one that waits.
+Requests and Raft share one event loop. With fewer concurrent requests, each loop iteration is shorter, so Raft runs
+more often. No request is rejected, because a client that retries costs more than one that waits.
 """
 
 from __future__ import annotations

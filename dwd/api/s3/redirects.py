@@ -1,4 +1,4 @@
-"""Sends clients on to the region that serves their request.
+"""Redirects an S3 client to another region, if this region does not serve the client's request.
 
 Source: AWS "Request redirection and the REST API".
 """

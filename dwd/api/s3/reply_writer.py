@@ -188,8 +188,10 @@ class _SpeedCheck:
 
 
 class IdleTimeout:
-    """Raises TimeoutError once the client has read nothing for 1 to 1.5 times `idle_seconds`. A client that keeps
-    reading never times out, however slow it is. `taken` returns the number of bytes it has received so far.
+    """Raises TimeoutError once the client has read nothing for 1 to 1.5 times `idle_seconds`.
+
+    A client that keeps reading never times out, however slow it is. `taken` returns the number of bytes that the client
+    has received so far.
     """
 
     def __init__(self, taken: Callable[[], int], idle_seconds: float) -> None:

@@ -1,15 +1,15 @@
 """Limits a listener's concurrent requests, to bound their work and memory.
 
-Each active request holds a concurrency slot. Copies and uploads over SMALL_BYTES use a separate pool of slots, so small
-requests never queue behind them. A request releases its slot for good if its client proves slow, or when a large
-download starts. From then on, only the store's byte budgets limit the request.
+Each active request holds a concurrency slot. Copies, and uploads over SMALL_BYTES, use a separate pool of slots, so
+small requests never queue behind them. A request gives up its slot early if its client proves slow, or when a large
+download starts. The request then continues, limited only by the object store's memory budgets.
 
 A large upload or download also counts as a *transfer* until it ends. When the limit on transfers or connections is
-reached, the slowest client below the minimum rate is disconnected. If there is no such client, the new request is
-refused.
+reached, the slowest client below the minimum transfer rate is disconnected to make room. If there is no such client,
+the new request is refused.
 
-Invariant: an admitted request never waits for a slot again. It is never shed while its client maintains the
-minimum rate.
+Invariant: an admitted request never waits for a slot again. It is never disconnected to make room while its client
+maintains the minimum rate.
 """
 
 from __future__ import annotations

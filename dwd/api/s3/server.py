@@ -1,11 +1,11 @@
 """The S3 listener, built on aiohttp's low-level HTTP server.
 
-Each request is admitted, parsed, routed, authenticated, checked by the middleware, handled and answered. One that is
-not admitted gets SlowDown before its body is read. `100 Continue` is sent only when the body is first read, so after
-admission and authentication.
+Each request is admitted, parsed, routed, authenticated, checked by the middleware, handled and answered. If the node is
+too busy to admit a request, it answers SlowDown before reading the body. `100 Continue` is sent only when the body is
+first read, which is after admission and authentication.
 
-Invariants: every response has x-amz-request-id. A connection is reused only if the start of the next request can be
-found. No wait for a client exceeds `idle_seconds`.
+Invariants: every response has x-amz-request-id. A connection is reused only if the end of the previous request's body
+is known. No wait for a client exceeds `idle_seconds`.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Reads an HTTP request body as a BodySource, with an idle timeout. It sends `100 Continue` on the first read.
 
 Hazard: if botocore expects `100 Continue` but gets a final status, it misreads all later responses on that connection.
-This happens even with an empty body. So reading a body always sends the expected 100, and the connection is closed if
-the body is never read.
+This happens even with an empty body. So the first read sends `100 Continue` whenever the client expects it. If the body
+is never read, the connection is closed instead of reused.
 """
 
 from __future__ import annotations

@@ -76,8 +76,8 @@ _BUCKET_OUT = metrics.counter(
 ONLY_COUNTED = frozenset({"audit.full", "audit.too_many_refusals"})
 """The error codes that are counted but not logged by default.
 
-The audit log rejects requests with these errors to save disk space. Anyone can trigger them, so logging each one would
-use up the saved space.
+The audit log rejects requests with these errors to keep the disk from filling. Anyone can trigger them, so writing a
+log line for each would fill the disk anyway.
 """
 _LOG = structlog.get_logger("dwd.gateway")
 ANSWERS = frozenset({404, 409, 412, 416})

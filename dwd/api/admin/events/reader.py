@@ -1,4 +1,7 @@
-"""Reads cluster events. They matter most during an outage, so the local replica answers if the leader cannot."""
+"""Reads cluster events from the control group.
+
+Events matter most during an outage, so another replica answers if the group's leader cannot.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The kinds of configuration and state that the storage system itself owns."""
+"""Declares the built-in kinds of configuration and state, such as users and remotes. Features declare their own."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
 """Defines how to declare a kind of configuration or state, such as users. A `Feature` adds its kinds to `KINDS`.
 
-Backups, the rollback guard, `dwctl apply`, the readiness of regions and the manual all read these declarations.
+The declarations are used for backups, for `dwctl apply` and to generate the manual. They also tell whether a rollback
+to an earlier release is safe, and whether another region is ready for a failover.
 
 Invariant: every table of the control group and every kind of record belongs to exactly one declaration.
 """

@@ -1,7 +1,7 @@
-"""How the entries of one kind of configuration are read, compared and applied.
+"""Defines `Handler`, which reads the entries of one kind of configuration, and plans changes for `dwctl apply`.
 
-Invariant: a handler changes nothing. It returns calls of the admin API, which are made in the operator's name, so
-they pass the same checks, need the same rights and leave the same audit records as the commands of dwctl.
+Invariant: a handler changes nothing itself. It returns admin API calls, which are then made in the operator's name.
+These calls pass the same checks, need the same rights and leave the same audit records as dwctl's commands.
 """
 
 from __future__ import annotations
@@ -124,7 +124,11 @@ class Handler(ABC, Generic[E]):
         return wanted
 
     def keep_disabled(self, name: str, wanted: E, current: E | None) -> E:
-        """Keeps an entry disabled unless the file explicitly enables it. It may have been disabled after a leak."""
+        """Keeps an entry disabled unless the file explicitly enables it.
+
+        An operator may have disabled the entry because its secret leaked. Applying a file must not undo that by
+        default.
+        """
         if getattr(current, "enabled", True) or not isinstance(wanted, Entry) or "enabled" in wanted.model_fields_set:
             return wanted
         self.warnings.append(f"{name} stays disabled, unless the file says `enabled: true`")

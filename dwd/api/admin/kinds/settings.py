@@ -1,6 +1,7 @@
-"""Cluster settings in a configuration file, as NAME, NAME@node/NODE, NAME@region/REGION or NAME@bucket/BUCKET.
+"""Reads and plans changes to the cluster settings in a configuration file.
 
-A storage class on another server has the value remote:REMOTE/BUCKET.
+A setting is written as NAME, or with a scope as NAME@node/NODE, NAME@region/REGION or NAME@bucket/BUCKET. The setting
+of a storage class whose data is on a remote S3 server has the value remote:REMOTE/BUCKET.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""The Browsing service: versions of objects, and links to them.
+"""The Browsing service, which lists, restores and deletes object versions, and creates and revokes share links.
 
-A link lets anyone read one object for a limited time. It is a presigned S3 URL.
-It is signed with a key of the bucket's owner, whose secret never leaves the node.
+A share link is a presigned S3 URL that lets anyone read one object for a limited time. It is signed with an access key
+of the bucket's owner. That key's secret never leaves the node.
 """
 
 from __future__ import annotations
@@ -209,7 +209,10 @@ async def revoke_share_link(context: AdminContext, link: str, *, by: str) -> Non
 async def _delete_null_version(
     context: AdminContext, request: pb.DeleteListedObjectRequest, deadline: float
 ) -> Deletion:
-    """Deletes the null version if its ETag still matches. It is the only version that a write can replace."""
+    """Deletes the version whose ID is "null", if it still has the ETag that the caller saw.
+
+    Only this version needs the check, because a write can replace it while other versions never change.
+    """
     query = HeadObject(bucket=request.bucket, key=request.key, version=NULL_VERSION)
     if (row := (await context.meta.read(query, deadline=deadline)).object) is None:
         return Deletion(existed=False)

@@ -1,4 +1,7 @@
-"""The Consensus service. Raft status, membership changes and quorum recovery have their own modules."""
+"""The Consensus service, with which operators inspect and manage Raft groups.
+
+This module transfers leadership and compacts logs. It delegates the rest to `raft_status`, `members` and `recovery`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The Devices service.
+"""The Devices service, which lists the cluster's storage devices and controls their scrubbing.
 
 Each node reports its own devices. Devices of unreachable nodes are described from the control group's records.
 """

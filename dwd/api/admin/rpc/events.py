@@ -1,4 +1,7 @@
-"""The Events service. A misspelled name in a filter is an error, not an empty page."""
+"""The Events service, which lists and looks up cluster events.
+
+A misspelled name in a filter raises an error, so that it is not mistaken for an empty result.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The Healing service. Each leader reports on its shards, and the node that received the call sums the reports."""
+"""The Healing service, which reports on the repair of degraded blocks and controls it.
+
+Each node reports on the shards that it leads. The node that received the call sums these reports.
+"""
 
 from __future__ import annotations
 

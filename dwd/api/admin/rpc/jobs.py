@@ -33,7 +33,7 @@ LIST_DEFAULT = 100
 OPERATORS = frozenset({PeerKind.OPERATOR.value, PeerKind.BEARER.value})
 """The prefixes of caller names that identify a person.
 
-If a job already exists, StartJob names its creator only if that was a person.
+If the requested job already exists, the reply of StartJob says who started it, provided that was a person.
 """
 
 

@@ -18,7 +18,7 @@ from dwd.pb.admin.v1 import admin_pb2_grpc
 JOIN_SECONDS = 15.0
 UNREACHABLE = "check that these addresses are reachable from this node; it is safe to retry the join"
 ROTATED = "if the CA was rotated, create a new token with `dwctl node join-token`; also check the clocks"
-"""The hint for nodes whose certificates were not signed by the token's authority."""
+"""The error hint for when a cluster node presents a certificate that the join token's CA did not sign."""
 
 
 @frozen

@@ -1,4 +1,4 @@
-"""Forwards a request to the group's leader, at most once."""
+"""Runs a request on the leader of a Raft group. A request is forwarded at most once, so it cannot loop."""
 
 from __future__ import annotations
 

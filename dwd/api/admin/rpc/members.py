@@ -1,7 +1,8 @@
 """Handles operators' changes to the membership of a Raft group.
 
 The group's leader validates a change. The control group stores the result as a pin: a fixed member list that overrides
-automatic membership. A background worker applies the pin. `dwd.meta.core.pins` explains why.
+automatic membership. A background worker then changes the group step by step until it matches the pin. Only that worker
+changes members, so it never conflicts with an operator (see `dwd.meta.core.pins`).
 """
 
 from __future__ import annotations

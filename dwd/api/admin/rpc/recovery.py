@@ -164,7 +164,7 @@ async def _discover_nodes(context: AdminContext, places: Sequence[str]) -> froze
 def _require_fenced_nodes_down(
     context: AdminContext, plan: RecoveryPlan, answers: Sequence[_Answer], discovered: frozenset[NodeId]
 ) -> None:
-    """Raises SafetyRefused if a node that the recovery would fence is still running."""
+    """Raises SafetyRefused if a node that the recovery would exclude from the cluster is still running."""
     reports = [answer.report for answer in answers]
     silent = set(plan.gone) - {report.node for report in reports}
     running = sorted({*find_still_running(silent, reports), *(discovered & silent)})

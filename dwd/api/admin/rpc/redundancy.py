@@ -1,9 +1,9 @@
-"""Counts how many of a bucket's blocks currently have the redundancy that its profile promises.
+"""Counts how many of a bucket's blocks currently have the redundancy that the bucket's profile promises.
 
-While all devices are up, it uses the shards' stored counters (`dwd.meta.core.shard.holdings`), which are exact and
-current. While a device is down, it uses the repair scan that each shard leader runs anyway
-(`dwd.blocks.healing.walker`). The counts are then as old as that scan. Counts that no node can provide are reported as
-unknown.
+While all devices are up, the counts come from counters that each shard stores (`dwd.meta.core.shard.holdings`). These
+are exact and current. While a device is down, the counts come from the scan with which each shard leader finds blocks
+to repair (`dwd.blocks.healing.walker`). They are then as old as that scan. Counts that no node can provide are reported
+as unknown.
 """
 
 from __future__ import annotations

@@ -92,8 +92,10 @@ def add_stats(
 
 
 def _extract_shard_stats(answer: pb.NodeStatusReply) -> Iterable[pb.ShardFigures]:
-    """Returns a node's statistics per shard. An older daemon reports only totals for the shards that it leads. These
-    are attributed to its first shard, so that the cluster totals are correct.
+    """Returns a node's statistics per shard.
+
+    An older daemon reports only the totals over all shards that it leads. These totals are attributed to the first of
+    those shards, so that the cluster's totals are correct.
     """
     if answer.by_shard or not answer.HasField("usage"):
         return answer.shards

@@ -1,4 +1,4 @@
-"""The cluster settings of the storage system itself. Each is declared in the package that it controls."""
+"""Lists the built-in cluster settings. Each is declared in the package whose behavior it controls."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Validates setting values against the cluster's current state, which their declarations cannot check."""
+"""Validates proposed setting values against the cluster's current state, such as its devices and regions.
+
+A setting's own declaration cannot make these checks, because it sees only the value.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +46,11 @@ def _require_usable_profile(setting: AnySetting, context: AdminContext, values: 
 
 
 def _require_achievable_goal(context: AdminContext, values: Values) -> None:
-    """Checks that the survival goal can be met. A cluster-wide goal covers new buckets and those that inherit it."""
+    """Checks that the survival goal can be met.
+
+    A cluster-wide goal is checked for a new bucket with default settings, and for each bucket that would have this
+    goal.
+    """
     goal, bucket, meta = values[GOAL], values.scope.bucket, context.meta
     if goal is Goal.NONE:
         return

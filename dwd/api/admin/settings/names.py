@@ -63,8 +63,9 @@ def resolve_setting_scope(context: AdminContext, *, node: str = "", bucket: str 
 
 
 def require_scope(setting: AnySetting, scope: Scope) -> None:
-    """Checks that the setting can be set in this kind of scope, such as per node. Raises InvalidArgument
-    settings.scope.
+    """Checks that the setting can be set in this kind of scope, such as per node.
+
+    Raises InvalidArgument settings.scope.
     """
     level = scope.level
     if level in {Level.CLUSTER, setting.per}:

@@ -57,7 +57,8 @@ class Snapshot:
 async def read_snapshot(context: AdminContext) -> Snapshot:
     """Reads the settings with every acknowledged change, and refreshes the local replica.
 
-    The version is read first, so the rows are never older than it. This makes a compare-and-set on the version safe.
+    The version is read before the values, so the values are never older than the version. If a change happens between
+    the two reads, a later compare-and-set on that version fails, as it should.
     """
     history = await context.meta.read(GetSettingsHistory(), deadline=context.deadline())
     topology = await context.meta.read(GetTopology(), deadline=context.deadline())

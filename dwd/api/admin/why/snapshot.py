@@ -1,4 +1,4 @@
-"""A snapshot of the cluster as its nodes report it now. Explanations use it so that they never show stale state."""
+"""A snapshot of the cluster as its nodes report it now. `dwctl why` uses it so that it never shows stale state."""
 
 from __future__ import annotations
 

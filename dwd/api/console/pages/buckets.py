@@ -1,7 +1,7 @@
 """The pages that list buckets, browse their keys as folders, and upload objects.
 
-Keys go in the query string, where browsers do not normalize dots and slashes. These pages do not poll, because reads
-wake hibernating shards.
+Object keys go in the URL's query string, because browsers would normalize dots and slashes in its path. These pages do
+not refresh themselves, because each read would wake idle (hibernating) shards.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Serves stored objects to the browser as downloads.
 
-Invariant: the response is always an untyped attachment, so stored HTML or images never run in the console.
-
+Invariant: the response is always an attachment, and never carries the object's own content type. The browser therefore
+saves stored HTML or images, and never runs them as part of the console.
 Source: RFC 6266 (Content-Disposition).
 """
 

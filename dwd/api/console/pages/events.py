@@ -1,4 +1,4 @@
-"""The history of the cluster, and one event with its causes and effects."""
+"""The pages that list cluster events, and show one event with its causes and effects."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Named policies, and to whom they are attached."""
+"""The pages that manage named IAM policies, and attach them to users, groups and roles."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Roles that applications assume, and the OIDC providers that they trust."""
+"""The page that manages the IAM roles that applications assume, and lists the OIDC providers that roles trust."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The settings of the cluster: their values, why each has its value, and who changed what."""
+"""The pages that show the cluster's settings, where each value comes from, and who changed what."""
 
 from __future__ import annotations
 

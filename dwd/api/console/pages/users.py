@@ -1,4 +1,4 @@
-"""Users, their access keys, and groups."""
+"""The pages that manage users, their access keys, and groups."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The Console service, which makes one-time links."""
+"""The Console service, which creates one-time links for signing in to the web console."""
 
 from __future__ import annotations
 

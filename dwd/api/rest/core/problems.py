@@ -1,7 +1,7 @@
 """Maps errors to the REST API's HTTP statuses and problem documents.
 
-The error's code is looked up first, then its class. Every problem says what to do next. Only operators see the text of
-internal errors: an application learns what to do, not which node failed.
+An error is looked up by its code first, and then by its class. Every problem document says what to do next. Only
+operators see the text of internal errors: an application learns what to do, not which node failed.
 
 Source: RFC 9457 (members, `about:blank`), RFC 9110 section 15 (statuses).
 """
@@ -67,9 +67,9 @@ _FAILED = _Kind(500, ASK, "internal error on the node")
 _PUBLIC_CODES = frozenset(
     {"geo.no_quorum", "geo.quorum_incomplete", "geo.bytes_away", "geo.relearning", "geo.strong_changing"}
 )
-"""Error codes whose details applications may see.
+"""The codes of errors whose details are shown to applications, and not only to operators.
 
-Applications choose their consistency level, so they are told which regions answered.
+Applications choose their own consistency level. If it cannot be met, they need to know which regions answered.
 """
 _SQL_PREFIX = "sql."
 """The prefix of SQL error codes.

@@ -1,7 +1,7 @@
-"""Preconditions of reads and writes.
+"""Parses the preconditions of S3 requests, such as If-Match, and evaluates those of reads.
 
-The conditions of reads are evaluated here. Those of writes and copies are only parsed here: the state machine
-evaluates them, so that they are atomic.
+The preconditions of writes and copies are evaluated by the shard's Raft state machine. That makes the check and the
+write one atomic step.
 
 Source: RFC 9110 section 13.2.2 (order of evaluation), AWS "Conditional reads", "Conditional writes".
 """

@@ -2,8 +2,11 @@
 
     --BOUNDARY CRLF headers CRLF CRLF value CRLF --BOUNDARY ... CRLF --BOUNDARY--
 
-Invariants: the data before the file is bounded, and no byte is searched twice; bytes of the file are passed on as
-they arrive, except for the few that may begin a boundary; what follows the file is ignored, as AWS does.
+Invariants:
+* The size of the data before the file is limited, and no byte is searched for a boundary twice.
+* The file's bytes are passed on as they arrive, except for the last few, which may be the start of a boundary.
+* Anything after the file is ignored, as on AWS.
+
 Source: RFC 7578, RFC 2046 section 5.1.1; AWS "POST Object".
 """
 

@@ -1,7 +1,7 @@
 """Parses a request line and headers into S3's method, bucket, key, query and headers.
 
-Invariants: `raw_path` and `raw_query` are exactly the bytes the client sent (signatures depend on it); `key` is the
-percent-decoded path, never normalised ("a//b" and "a/../b" are keys of their own).
+Invariants: `raw_path` and `raw_query` are exactly the bytes that the client sent, because the signature covers those
+bytes. `key` is the percent-decoded path, and is never normalized: "a//b" and "a/../b" are distinct keys.
 Source: AWS "Virtual hosting of buckets", RFC 9112 section 3.2 (request target forms).
 """
 

@@ -76,10 +76,10 @@ def render_object_listing(
     restores: bool = False,
     metadata: Mapping[tuple[str, str], str] | None = None,
 ) -> Work[bytes]:
-    """Renders a ListBucketResult. `user` is the bucket's owner. With `restores`, archived objects get a RestoreStatus
-    element.
+    """Renders a ListBucketResult. `user` is the bucket's owner.
 
-    `metadata` maps an object's key and version to extra XML for its entry.
+    With `restores`, archived objects get a RestoreStatus element. `metadata` maps an object's key and version to extra
+    XML for its entry.
     """
     request = query.wanted
     escape_name = choose_name_escaper(url_encoded=query.url_encoded)

@@ -1,7 +1,7 @@
 """Parses object metadata from request headers, and returns it in response headers.
 
-Invariants: headers for unsupported features are rejected, never dropped: a client that asked for encryption
-must not believe it got it.
+Invariant: a header that asks for an unsupported feature is rejected, never ignored. Otherwise a client that asked for
+an unsupported kind of encryption would believe that its object is encrypted that way.
 Source: AWS PutObject, GetObject; "User-defined object metadata" (2 KiB, lower-case names).
 """
 

@@ -1,7 +1,7 @@
 """Queues the received pieces of a request body and its chunk boundaries, in order.
 
-Invariant: memory use depends on the bytes queued, not on the number of pieces. Otherwise a client that sends one byte
-at a time would use about 250 bytes of memory per byte.
+Invariant: memory use depends on the bytes queued, not on the number of pieces, because small pieces are merged. Each
+piece has about 250 bytes of overhead, so a client that sent single bytes could otherwise exhaust the memory.
 """
 
 from __future__ import annotations

@@ -1,11 +1,13 @@
 """Maps a request to an operation by its method, target (service, bucket or object) and sub-resource.
 
-Invariants: an unsupported sub-resource is always rejected (s3.not_implemented), even next to a valid one. Unknown
-parameters are ignored, as on AWS. The exception is a plain PUT or DELETE with a parameter that looks like a
-sub-resource.
+A sub-resource is a query parameter that selects an operation, such as `?tagging`.
 
-Hazard: a sub-resource that this module does not list is ignored, so the plain operation runs instead. A test compares
-the list with botocore's.
+Invariants: a known but unsupported sub-resource is always rejected (s3.not_implemented), even next to a supported one.
+Unknown parameters are ignored, as on AWS. But a plain PUT or DELETE is rejected if a parameter looks like a misspelled
+sub-resource, because it would otherwise overwrite or delete its target.
+
+Hazard: if AWS adds a sub-resource that this module does not list, it may be ignored like any unknown parameter. The
+plain GET, PUT or DELETE then runs instead. A test therefore compares the list with botocore's.
 """
 
 from __future__ import annotations
@@ -150,8 +152,9 @@ SUB_RESOURCES = BUCKET_SETTINGS | frozenset(
     }
 )
 _OBJECT_EXTENSIONS = frozenset({"append", "symlink"})
-"""The sub-resources of other vendors' object writes. They are rejected, because treating an append as a PUT would
-replace the object.
+"""The sub-resources that other vendors add to object writes.
+
+They are rejected, because treating an append as a plain PUT would replace the object.
 """
 _BUCKET_EXTENSIONS = frozenset(
     {

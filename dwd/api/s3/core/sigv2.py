@@ -2,8 +2,9 @@
 
 boto3, awscli and s3cmd still create such URLs by default for us-east-1 and other old regions.
 
-Invariants: the method, path, x-amz-* headers, Content-Type, Content-MD5 and every parameter that changes the meaning
-are signed. There is no signing key here, so chunk signatures cannot be checked and are refused by the Verifier.
+Invariants: the signature covers the method, path, x-amz-* headers, Content-Type, Content-MD5 and every query parameter
+that changes the request's meaning. Version 2 derives no signing key, which is needed to check the signatures of body
+chunks. So `verification.Verifier` refuses a body with signed chunks.
 Source: AWS "Signing and authenticating REST requests (AWS signature version 2)", query string authentication.
 """
 

@@ -1,7 +1,8 @@
 """Parses and renders storage classes and restore status.
 
 In dwd, archived objects are readable immediately, even on a remote tier. But AWS clients check for a restored copy
-before they read. So an archived object is always reported as restored, with the copy's expiry time if there is one.
+before they read. So an archived object is always reported as restored. If a restored copy really exists, its expiry
+time is reported too.
 
 Source: AWS PutObject, HeadObject (x-amz-restore), RestoreObject.
 """

@@ -1,6 +1,6 @@
-"""Resolves keys with a leading slash as MinIO does.
+"""Normalizes object keys that start with a slash, as MinIO does.
 
-Invariants: this happens before authorization, so policies and the audit log see the key that is stored.
+Invariant: keys are normalized before authorization, so policies and the audit log see the key that is stored.
 """
 
 from __future__ import annotations

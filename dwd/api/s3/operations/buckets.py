@@ -23,10 +23,10 @@ from dwd.runtime.turns import run_in_steps
 _LOCKING = (Action.PUT_BUCKET_VERSIONING, Action.PUT_BUCKET_OBJECT_LOCK_CONFIGURATION)
 _NAMESPACE = "x-amz-bucket-namespace"
 FIRST_REGION = "us-east-1"
-"""The only region in which CreateBucket succeeds if the caller already owns the bucket.
+"""The only region in which CreateBucket succeeds if the caller already owns the bucket, as on AWS.
 
-Options such as tags are applied after the bucket is created. If that step fails, the client's retry applies the missing
-options.
+Options such as tags are applied after the bucket is created. If that step fails, a client in this region can repeat
+CreateBucket, which then applies the missing options.
 """
 
 

@@ -1,4 +1,4 @@
-"""Multipart uploads."""
+"""Handles the operations that create, add parts to, list, complete and abort a multipart upload."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
 """Forwards multipart upload requests to the region where the upload began, which stores its parts.
 
-That region gets the request as the client sent it, and checks its signature and its rights itself.
+That region gets the request as the client sent it. It verifies the signature and checks the client's permissions
+itself.
 """
 
 from __future__ import annotations

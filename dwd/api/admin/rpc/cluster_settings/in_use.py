@@ -1,7 +1,7 @@
 """Verifies that settings took effect by asking every node which values it uses.
 
-Most code reads a setting from the local replica of the control group on each use, so checking that replica is enough. A
-component that caches a value is asked directly.
+Most components read a setting from the node's replica of the control group each time they use it. For such settings,
+the node reports the value in that replica. If a component caches a setting, the node reports the cached value instead.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Runs gRPC calls of the admin API through the middleware, for callers with certificates or tokens.
 
-Invariant: a forwarded call is not reported again, because the node that received it has already reported it.
+Invariant: each call is reported to the middleware, for example for the audit log, only once. The node that receives the
+call from the client reports it. A node to which the call is forwarded does not.
 """
 
 from __future__ import annotations
