@@ -1,6 +1,8 @@
 """Reads AWS credentials from environment variables or from a named profile.
 
-Callers pass in the files' text, because an operator's machine and a node each have their own.
+This module opens no files. Callers pass in the text of AWS's credentials and config files, which may come from an
+operator's machine or from a node.
+
 Source: AWS SDKs and Tools Reference, "Shared config and credentials files", "Environment variables".
 """
 

@@ -1,4 +1,7 @@
-"""Defines a block's metadata row. The metadata layer stores it, and the block store uses it to find fragments."""
+"""Defines the metadata of a block, the unit in which object data is split into fragments and stored.
+
+A metadata shard stores one table row for each block. The block store uses that row to find the block's fragments.
+"""
 
 from __future__ import annotations
 

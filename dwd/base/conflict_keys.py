@@ -1,4 +1,7 @@
-"""Builds and parses the keys that store the losing versions of conflicts: KEY.conflict-REGION-ID."""
+"""Builds and parses object keys of the form KEY.conflict-REGION-ID.
+
+When two regions write the same key concurrently, the write that loses may be kept under such a key.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""The policy on cryptography: which algorithms dwd may use, which TLS it speaks, and how old keys may get.
+"""Defines which cryptographic algorithms and TLS versions dwd may use, and how old its keys may get.
 
-The code that makes keys and TLS contexts takes its values from here. A test reads all sources of dwd and dwctl, and
-fails where one uses a primitive that ALGORITHMS does not allow there.
+The code that makes keys and TLS contexts takes its values from here. A test reads all source files of dwd and dwctl. It
+fails if a file uses an algorithm that ALGORITHMS does not allow in that file.
 
 Source: NIST SP 800-57 part 1 (sizes and lifetimes of keys), SP 800-52 (TLS), SP 800-140C and D (what FIPS approves).
 """

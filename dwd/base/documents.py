@@ -1,8 +1,8 @@
 """Converts protobuf messages to the JSON values that `dwctl --json` and the REST API return.
 
-It is the JSON mapping of protobuf with the names of the `.proto` files. 64-bit integers are numbers, which every parser
-of the mapping takes. Empty fields are shown; an unset message or optional value
-is null.
+The result follows protobuf's JSON mapping, but keeps the field names of the `.proto` files. 64-bit integers are written
+as numbers, not strings; every parser of that mapping accepts both. Empty fields are included. An unset message or
+optional field is null.
 
 Source: protobuf.dev, "ProtoJSON Format".
 """

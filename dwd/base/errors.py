@@ -1,9 +1,11 @@
 """Defines dwd's exception hierarchy. A class exists only if some caller handles it differently.
 
-Every error carries a stable dotted `code` ("raft.not_leader"): scripts and tables match on it, never
-on the message. Three tables map errors outward: `dwd.api.s3.errors` to S3/HTTP, `dwd.net.rpc.errors` to
-gRPC status, `dwd.base.exits` to the exit codes of dwctl. Messages say what happened, `hint` what to do
-next; neither ever holds a secret. Card numbers, which a key or a tag can bring in, are masked.
+Every error has a stable dotted `code`, such as "raft.not_leader". Scripts and code match on it, never on the message.
+The message says what happened, and `hint` says what to do next. Neither ever holds a secret. Payment card numbers are
+masked, because a message may quote an object key or a tag that contains one.
+
+`dwd.api.s3.errors` maps errors to S3 and HTTP errors, `dwd.net.rpc.errors` to gRPC statuses, and `dwd.base.exits` to
+the exit codes of dwctl.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""Identifies the errors of hard limits, for which retrying cannot help.
+"""Identifies the errors that report a fixed limit, such as the maximum number of buckets. Retrying them cannot help.
 
-Most are raised as Busy, because scripts rely on its exit code. HTTP reports a 4xx, and jobs do not retry.
+Most of them are raised as Busy, which normally means "try again later". They keep that class because scripts rely on
+its exit code. `is_fixed_limit` tells them apart, so that HTTP APIs report a 4xx status and jobs do not retry.
 """
 
 from __future__ import annotations

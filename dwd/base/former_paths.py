@@ -1,10 +1,12 @@
 """Keeps the module paths and names of earlier releases importable. `former_paths.txt` maps them to the current ones.
 
-A module gets its former names when it is imported, so its source need not mention them. Names that no current code
-defines are in modules called `former_names`, which only the table refers to.
+An import hook adds a module's former names when the module is imported, so its source need not mention them. A former
+name without a current equivalent is defined in a module called `former_names`. Only `former_paths.txt` refers to such
+modules.
 
-Invariant: classes and functions stay identical. A former path gives the very module that the current path gives, or a
-copy of its names where a former name now means something else there.
+Invariant: a class or function is the same object under its former and its current name. Importing a former path
+normally returns the current module itself. If a former name now means something else in that module, the import returns
+a copy of the module, in which the name has its former meaning.
 """
 
 from __future__ import annotations

@@ -46,7 +46,8 @@ def tag_search_bytes(key: str, value: str) -> bytes:
 def origin_search_bytes(version: str) -> bytes:
     """Returns the bytes to search for in encoded headers to find the object imported from source version `version`.
 
-    In the headers, the timestamp directly follows these bytes. Text supplied by a user cannot produce a match.
+    In the headers, these bytes are directly followed by the timestamp of the local write (`Origin.stamp`). Text
+    supplied by a user cannot produce a match.
     """
     return _encode_json({"origin": [version, 0]})[1:-3]
 

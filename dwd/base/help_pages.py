@@ -1,6 +1,6 @@
-"""Describes a command of `dwd` or `dwctl`. `--help`, the man pages and docs/commands.md are rendered from this.
+"""Extracts the help content of a `dwd` or `dwctl` command, for `--help`, the man pages and docs/commands.md.
 
-The classes of commands are private to typer, so they are `Any` here.
+Commands are annotated as `Any` here, because typer keeps their classes private.
 """
 
 from __future__ import annotations

@@ -1,5 +1,7 @@
-"""Identifiers. Node, group, replica and device ids are 63-bit integers (they fit SQLite's signed 64) and unique
-across regions; people see node and device ids as 16 hex digits.
+"""Defines the types of identifiers, and formats and parses them.
+
+Node, group, replica and device IDs are unique across regions. They are 63-bit integers, so they fit SQLite's signed
+64-bit integers. People see node and device IDs as 16 hex digits.
 """
 
 from __future__ import annotations

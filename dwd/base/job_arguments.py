@@ -2,8 +2,9 @@
 
 A job stores its arguments as strings. Any node may have to run the job, even after a rollback to an older release.
 
-Hazard: permission and compliance checks read a job's boolean arguments, so these must not change after the checks. Call
-`normalize_arguments` before the checks. Only `normalize_values` is safe afterward.
+Hazard: permission and compliance checks read a job's boolean arguments. If such an argument were rewritten after the
+checks, the job could do something that was never checked. So call `normalize_arguments` before the checks. Afterward
+only `normalize_values` is safe, because it leaves booleans unchanged.
 """
 
 from __future__ import annotations

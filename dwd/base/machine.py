@@ -1,6 +1,7 @@
-"""Describes how a node is set up on its machine.
+"""Types with which a node reports its setup: its HTTP listeners, and the optimizations that its machine cannot use.
 
-Hazard: a `Listener` travels between nodes as JSON. It may only gain fields, and those need defaults.
+Hazard: a `Listener` is sent as JSON between nodes, which may run different releases. So never remove or rename a field,
+and give each new field a default.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""Types shared by migrations of a group's rows, a node's files and its configuration.
+"""Types shared by the migrations that change the format of a Raft group's tables, a node's files or its configuration.
 
-Invariant: a released migration never changes. A node refuses to continue if a ledger records a different checksum.
+Invariant: a released migration never changes. Each applied migration is recorded with its checksum in a ledger. A node
+refuses to continue if a recorded checksum differs from that of its own code.
 """
 
 from __future__ import annotations

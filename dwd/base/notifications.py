@@ -27,7 +27,10 @@ At earlier versions, notifications are derived from the change feed.
 """
 _CURSOR_CHARACTERS_MAX = 64
 _EXACT_NAMES = b"\n"
-"""A suffix that marks rules written since OUTBOX_VERSION. It is whitespace because 1.1 rejects unknown fields."""
+"""A suffix that marks rules written since OUTBOX_VERSION.
+
+The suffix is whitespace after the JSON, because release 1.1 would reject a new JSON field.
+"""
 
 
 class Event(StrEnum):

@@ -1,7 +1,7 @@
-"""Parses sizes, rates and durations, wherever a person types them. docs/values.md gives the grammar.
+"""Parses the sizes, rates and durations that people type. docs/values.md gives the grammar.
 
-Hazard: dwd 1.1 reads fewer spellings. Store or send the number, or what `normalize_rate` and `normalize_duration`
-return.
+Hazard: dwd 1.1 accepts fewer spellings, and a node on that release may read a stored or sent value. So never pass on
+the text as typed. Pass on the parsed number, or the result of `normalize_rate` or `normalize_duration`.
 """
 
 from __future__ import annotations

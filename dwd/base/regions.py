@@ -1,4 +1,4 @@
-"""Types that describe a federation and its regions."""
+"""Types that describe a federation: a set of clusters, called regions, that replicate data to each other."""
 
 from __future__ import annotations
 

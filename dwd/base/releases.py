@@ -2,8 +2,10 @@
 
 A series is a release without its patch number, such as 1.1. A binary opens the data of its own series and of all
 earlier series. Daemons that run together, as in a rolling upgrade, must belong to the same series or to two consecutive
-series. A patch release changes no format or active version, so it needs no finalization. docs/versions.md is generated
-from `SERIES`.
+series.
+
+An upgrade to a new series ends with finalization, which raises the cluster's active version and so enables new formats.
+A patch release changes no format, so it needs no finalization. docs/versions.md is generated from `SERIES`.
 """
 
 from __future__ import annotations

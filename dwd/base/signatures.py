@@ -1,4 +1,7 @@
-"""Verifies Ed25519 signatures. The offline verifier has its own copy, because it must stay one file."""
+"""Verifies Ed25519 signatures.
+
+`dwd.base.formats.audit.verifier` has its own copy of this code, because it must run as a single standalone file.
+"""
 
 from __future__ import annotations
 

@@ -1,10 +1,12 @@
 """Builds the only non-literal text allowed in SQL statements: quoted identifiers and placeholders.
 
-Values are always bound as parameters. A name cannot be bound, so it is checked and quoted here. SQLite, DuckDB
-and PostgreSQL read the result alike. `tools/sql_rule` enforces this in all source files.
+Values are always bound as parameters. A table or column name cannot be bound, so it is checked and quoted here. SQLite,
+DuckDB and PostgreSQL all accept the same quoting. `tools/sql_rule` checks that no source file builds SQL in another
+way.
 
 Source: SQL:2016, 5.2, "delimited identifier".
-Hazard: quoting makes a name harmless, but not permitted. Check a caller's name against the catalogue first.
+Hazard: quoting prevents SQL injection, but does not check that the caller may use the named table or column. Look up a
+name that a caller supplies in the catalog first.
 """
 
 from __future__ import annotations

@@ -31,11 +31,12 @@ class PactState(IntEnum):
 
 @frozen
 class Pact:
-    """The configuration of a strongly consistent bucket for one epoch.
+    """The configuration of a strongly consistent bucket: which regions vote on its writes during one epoch.
 
-    `era` is the federation config revision that began the epoch. `holders` are the regions that store the data.
+    `era` identifies the epoch. It is the revision of the federation config at which the epoch began. `holders` are the
+    regions that store the data, and `witnesses` only vote. The class's name is part of the wire format.
 
-    Invariant: its voters never change, so any two of its majorities share a region. The class name is a wire name.
+    Invariant: the voters never change within an epoch, so any two majorities share a region.
     """
 
     bucket: str

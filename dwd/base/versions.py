@@ -1,7 +1,8 @@
 """Defines bucket versioning modes, Object Lock state and internal version IDs.
 
-A version's ID, or name, is the timestamp of its write. Timestamps increase with every command of a shard. Small numbers
-are never timestamps, and serve as aliases such as CURRENT.
+A version's internal ID, also called its name, is the timestamp of its write. Each command in a shard's Raft log has a
+higher timestamp than the one before. No real timestamp is a small number, so small numbers have special meanings, such
+as CURRENT.
 """
 
 from __future__ import annotations

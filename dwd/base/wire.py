@@ -1,6 +1,7 @@
 """Encodes errors for gRPC's trailing metadata, under METADATA_KEY.
 
-JSON of {kind, code, message, hint, fields}, cut to METADATA_BYTES_MAX so that it always fits HTTP/2 headers.
+An error is sent as a JSON object with the fields kind, code, message, hint and fields. It is shortened to at most
+METADATA_BYTES_MAX, so that it always fits in HTTP/2 headers.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""The format of cluster files, which dwctl and the nodes share."""
+"""Reads cluster files: the declarative configuration that `dwctl apply` takes. dwctl and the nodes share this code."""

@@ -1,6 +1,7 @@
 """Parses and formats YAML. The parser also records the line number of each key.
 
-Unlike in YAML 1.1, `on`, `no`, `010`, `1.10` and dates are text, so no name or tag is changed by reading it.
+`on`, `no`, `010`, `1.10` and dates are read as strings. YAML 1.1 would convert them to other types, which would
+silently change a name or a tag with such a value.
 """
 
 from __future__ import annotations

@@ -2,9 +2,11 @@
 
     dot   [48 bits Unix ms][8 bits counter][8 bits number of the region]
 
-A dot is a timestamp that no other region can make. So dots order all writes, by time and then by region, and name
-a version identically in all regions. A vector holds the newest dot of each region, sorted by region. Region number 0
-is reserved: its entry records the key's newest deleted write (`dwd.base.crdt.resolutions.mark_for_deletion`).
+A dot includes its region's number, so no two regions create the same dot. Dots order all writes, by time and then by
+region. An object version has the same dot in every region.
+
+A vector holds the newest dot of each region, sorted by region. Region number 0 is reserved: its entry records the key's
+newest deleted write (`dwd.base.crdt.resolutions.mark_for_deletion`).
 
 Invariant: a new dot exceeds all dots that its Raft group has created or merged. A write thus beats all writes it saw,
 even if its region's clock is behind.

@@ -1,11 +1,12 @@
 """Implements the last-writer-wins register of an object version. Each write records which earlier writes it had seen.
 
-The write with the highest rank wins. Version vectors do not choose the winner. They only show whether the winner had
-seen the write that it replaces.
+The write with the highest `Register.rank`, normally the latest write, wins. Version vectors do not choose the winner.
+They only show whether the winner had seen the write that it replaces. If it had not, the two writes conflict, and the
+loser's data is kept in a conflict record.
 
-Invariant: a write keeps the vector that it was made with. If merging combined the vectors, a winner would reach the
-loser's region claiming to have seen the loser. The loser's data would then be lost without a conflict record.
-
+Invariant: a write keeps the vector that it was made with, and merging never combines vectors. Otherwise the winner
+would arrive in the loser's region with a vector that includes the loser. That region would see no conflict, and would
+drop the loser's data without a conflict record.
 Source: Shapiro et al. 2011, "A comprehensive study of convergent and commutative replicated data types", 3.2.1.
 """
 
@@ -82,7 +83,8 @@ class Register:
     def lacked_quorum(self) -> bool:
         """Whether this conflict record exists because its write lacked a quorum, and not because another write won.
 
-        A region running on outdated disks accepted the write into a strong bucket without a quorum vote.
+        This happens if a region runs on outdated disks, and so accepts a write to a strongly consistent bucket without
+        a vote of the regions.
         """
         return self.lost_to == lowest_dot(region_of(self.dot))
 
@@ -113,7 +115,8 @@ def needs_content(here: Register | None, there: Register) -> bool:
 
 
 def overwrites_unseen(winner: Register, loser: Register) -> bool:
-    """Returns whether two writes conflict: `winner` outranks `loser` without having seen it, and `loser` is not a
-    deletion.
+    """Returns whether two writes conflict, which means that `winner` outranks `loser` without having seen it.
+
+    A deletion that loses does not count as a conflict.
     """
     return not loser.deleted and winner.rank > loser.rank and not covers(winner.vector, loser.dot)

@@ -1,12 +1,16 @@
-"""Builds resolutions: the writes with which a conflict strategy replaces the winner of a conflict.
+"""Builds resolutions: the writes with which a bucket's conflict strategy replaces the winner of a conflict.
 
-A resolution has its own timestamp (dot), but it ranks like the client write that it replaces, however late it is made.
-Every write or deletion that beats the winner therefore also beats the resolution, even one that is still in flight from
+Two regions may write a key concurrently. Last-writer-wins then picks a winner, but the strategy may prefer the losing
+version or a merge of both. It stores its choice as a new write, the resolution.
+
+A resolution has its own timestamp (dot), but it ranks like the winner that it replaces, however late it is made. Every
+write or deletion that beats the winner therefore also beats the resolution, even one that is still in flight from
 another region.
 
-A client may delete the losing version, and that deletion may lose to the same winner. The deletion then leaves a
-tombstone, called a trace, among the key's conflict records. A resolution never restores a version that a trace has
-seen. A resolution that did so before the trace arrived is retracted.
+A resolution must not bring back a version that a client deleted. A client may delete the losing version, and that
+deletion may itself lose to the winner. The deletion is then kept as a tombstone, called a trace, among the key's
+conflict records. A resolution never restores a version that is in a trace's version vector. If the trace arrives only
+after such a resolution, the resolution is retracted.
 """
 
 from __future__ import annotations

@@ -1,9 +1,12 @@
 """Defines the data classes of a bucket's objects, and the retentions and legal holds that prevent their deletion.
 
-The control group stores one such document per bucket. It is replicated to other regions and saved in backups. Records
-in the same format cover deleted buckets, and the retentions and holds that apply to all buckets.
+A data class, such as PHI or PCI, says how sensitive an object is. A label is a rule that assigns a class to objects by
+prefix and tag.
 
-Invariant: an object has every class whose label matches it, so one label never weakens another.
+The control group stores one classification document per bucket. It is replicated to other regions and saved in backups.
+The same format is used for deleted buckets, and for the retentions and holds that apply to all buckets.
+
+Invariant: an object has the classes of all labels that match it. Adding a label therefore never removes protection.
 """
 
 from __future__ import annotations
@@ -41,8 +44,9 @@ class DataClass(StrEnum):
 
 Classes = frozenset[DataClass]
 REGULATED: Classes = frozenset({DataClass.PHI, DataClass.PCI})
-"""The regulated classes, which have equal rank. Every access to their objects is audited, and is refused if auditing
-fails.
+"""The regulated data classes, which have equal rank.
+
+Every access to an object of such a class is audited. The access is refused if it cannot be audited.
 """
 _RANKS = {DataClass.PUBLIC: 0, DataClass.INTERNAL: 1, DataClass.CONFIDENTIAL: 2, DataClass.PHI: 3, DataClass.PCI: 3}
 

@@ -1,8 +1,9 @@
 """Defines `Setting`, which declares a setting and resolves its effective value.
 
-From lowest to highest, the precedence is: default, tier, cluster, and then bucket, node or region.
+A value can come from several levels, each of which overrides the one before. They are the setting's default, the
+default of the cluster's service tier, the cluster-wide value, and the value for one bucket, node or region.
 
-Invariants: resolving never fails. An unparsable value, perhaps written by a newer daemon, counts as not set.
+Invariant: resolving never fails. An unparsable value, perhaps written by a newer daemon, counts as not set.
 """
 
 from __future__ import annotations

@@ -5,7 +5,8 @@
     survival.goal@bucket/photos  for one bucket
     geo.bandwidth.2              for what is sent to one region, by its number
 
-Hazard: control group commands depend on these forms, and earlier releases read the last form. They must not change.
+Hazard: these key formats must not change. The control group's Raft commands depend on them. Earlier releases read the
+per-region format, although it differs from the others.
 """
 
 from __future__ import annotations

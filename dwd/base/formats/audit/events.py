@@ -4,7 +4,7 @@
 
 The texts are the fields of `AuditEvent` from `kind` on, in their order.
 
-Invariant: an event has one encoding, and `encode_event(decode_event(body)) == body`.
+Invariant: an event has exactly one encoding, so `encode_event(decode_event(body)) == body`.
 Hazard: nothing here looks for secrets. The caller must leave out secrets and the contents of objects.
 """
 

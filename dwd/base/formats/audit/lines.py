@@ -1,4 +1,7 @@
-"""Writes the lines of exports and proofs. `dwd.base.formats.audit.verifier` describes the format, and reads it."""
+"""Formats the lines of audit log exports, and of proofs that a record is in the log.
+
+`dwd.base.formats.audit.verifier` describes the format, and reads it.
+"""
 
 from __future__ import annotations
 

@@ -32,7 +32,7 @@ class Root:
     """The root's sequence number, starting at 1."""
     first: int
     last: int
-    """The sequence numbers of the records that it covers, both included."""
+    """`first` and `last` are the sequence numbers of the first and the last record that this root covers."""
     stamp: Stamp
     """The stamp of the last record."""
     tree: bytes

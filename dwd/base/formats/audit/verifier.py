@@ -2,17 +2,18 @@
 
     python verify-audit.py trail.jsonl --key KEY [--anchor NUMBER-DIGEST ...]
 
-KEY is the cluster's public key: 64 hex digits, or a file that holds them. Get it another way than the export.
+KEY is the cluster's public key: 64 hex digits, or a file that holds them. Get the key separately from the export, or a
+forger could replace both. An anchor is the number and digest of a root, as saved outside the cluster.
 
-An export is JSON Lines: a header, then records, each root after the last record that it covers, and a closing line.
-* A record's hash is the SHA-256 of its fields in their canonical encoding, which `Verifier._records` spells out.
-  One field is the hash of the record before.
-* A root is signed with Ed25519. It names the Merkle tree over a run of records, and the digest of the root before.
-* The closing line signs the SHA-256 of all bytes before it. So nothing can be cut off, not even at a root.
+An export is JSON Lines: a header, the records, and a closing line. A root line follows each range of records.
+* A record's hash is the SHA-256 of its fields in their canonical encoding, which `Verifier._records` spells out. One
+  field is the hash of the record before.
+* A root is a checkpoint, signed with Ed25519. It holds its records' Merkle tree hash and the previous root's digest.
+* The closing line signs the SHA-256 of all bytes before it. So truncation is detected, even right after a root.
 
 A proof has three lines: the path through the Merkle tree, the record, and the root.
 
-Invariant: this file imports nothing of dwd, because it is copied to machines that have none.
+Invariant: this file imports nothing from dwd, because it is copied to machines where dwd is not installed.
 Source: RFC 9162, sections 2.1.1 and 2.1.3.2.
 """
 
@@ -46,7 +47,7 @@ READ_BYTES = 1 << 20
 _GENESIS = bytes(32)
 _BACKSLASH = ord("\\")
 _MASK = b"\n"
-"""No line holds this byte."""
+"""A placeholder for escaped quotes while a line is matched. It is safe because no line contains a newline."""
 _ROOT_PREFIX = b"dwd audit root 1\n"
 _RECORD_HEAD = struct.Struct(f">xBQ48sBQ{len(TEXTS)}H")
 
