@@ -1,4 +1,5 @@
-"""Compliance: data `classification`, `enforcement` of a framework's controls, and `reports` for auditors.
+"""Helps a cluster meet compliance frameworks such as HIPAA and PCI-DSS.
 
-Requests are checked in `enforcement.enforcer`. Calls of operators enter at the `api` of each part.
+`classification` assigns data classes, `enforcement` enforces a framework's controls, and `reports` serves auditors.
+Requests are checked in `enforcement.enforcer`. Each of the three packages has an `api` package for operators' calls.
 """

@@ -1,4 +1,4 @@
-"""Rules about the checks of compliance, and about emergency access."""
+"""Alert rules for compliance checks and for emergency (break-glass) access."""
 
 from dwd.features.alerting.core.conditions.limits import Is, Threshold
 from dwd.features.alerting.core.rule import Rule, Severity

@@ -1,4 +1,4 @@
-"""The metrics of compliance. Every node declares them, also while no framework is enabled."""
+"""Declares the compliance metrics. Every node has them, even while no compliance framework is enabled."""
 
 from dwd.runtime.observability.metrics import Audience, counter, gauge
 

@@ -1,4 +1,7 @@
-"""Defines compliance settings and the person name field. Frameworks are enabled in `dwd.base.settings.frameworks`."""
+"""Defines the compliance settings, and the validation rules for the names of people who get keys and grants.
+
+The settings that enable frameworks are in `dwd.base.settings.frameworks`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Measures a disk and the codec of this node. Every function blocks, and is bounded in time and bytes.
+"""Benchmarks this node's disks and erasure coding. Every function blocks, and is bounded in time and bytes.
 
 Invariant: the test file has no directory entry, so nothing is left behind, even when the daemon is killed.
 """

@@ -1,8 +1,10 @@
-"""Writes canary objects continuously, and records in the control group when each was acknowledged.
+"""Continuously writes small numbered test objects, called canaries, so that drills can measure data loss.
 
-Drills compare restored data with these records, which never pass through a backup repository.
+The control group records when each write was acknowledged. A drill compares the restored canaries with these records.
+The records are not taken from the backup, so they are independent of the restore under test.
 
-Invariant: canary n + 1 is sent only after n is recorded, so at most one write is ever unrecorded.
+Invariant: canary n + 1 is sent only after the acknowledgment of canary n is recorded, so at most one write is ever
+unrecorded.
 """
 
 from __future__ import annotations

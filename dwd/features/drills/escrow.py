@@ -1,7 +1,8 @@
-"""Passes an escrow identity, the secret that decrypts a backup repository, from an operator to a drill's runner.
+"""Passes an escrow identity, the offline key of a backup repository, from an operator to the node running a drill.
 
-The runner publishes a public key and keeps the private key only in memory. The identity is encrypted to that key. The
-copy in the control group's log therefore cannot be decrypted later, even with the cluster's keys.
+That node publishes a temporary public key, and keeps the private key only in memory. The identity is encrypted to that
+public key, and sent through the control group. The copy that remains in the Raft log therefore cannot be decrypted
+later, even with the cluster's keys.
 """
 
 from __future__ import annotations

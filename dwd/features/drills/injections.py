@@ -1,8 +1,9 @@
 """Tracks the faults that drills inject into the real cluster, so that any node can revert them.
 
 Invariants:
-* a fault is recorded before it is injected, and its record stays until the control group shows that it is gone;
-* a fault is injected by a job created under the drill's lease, so a runner that lost the lease injects nothing.
+* a fault is recorded before it is injected, and its record stays until the control group shows that the fault is gone;
+* each fault is injected by a child job. Creating that job requires the drill job's lease, so a node that no longer runs
+  the drill cannot inject anything.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Implements the job `drill.run`, which supervises a scenario, reverts its faults and stores the report.
 
-A drill is never resumed, because its timer and scratch cluster are lost with the runner. The next runner ends it as
-stopped. The draft report shows how far it got, and is final once it has an end time.
+A drill is never resumed. If its node fails, the drill's timer and temporary cluster are lost. The node that takes over
+the job then ends the drill with the result "stopped". A draft report, saved as the drill runs, shows how far it got.
+The draft is final once it has an end time.
 """
 
 from __future__ import annotations
@@ -281,9 +282,10 @@ async def _send_heartbeats(job: RunningJob, place: ScratchDirectory) -> None:
 
 
 def _build_verify_result(job: RunningJob, report: Report) -> VerifyResult:
-    """Converts the report of a restore drill to a backup verification result, which ignores the drill's objectives.
+    """Converts the report of a restore drill to a backup verification result.
 
-    An RTO is measured only for a verified restore, and a missed objective does not mean that the backup is damaged.
+    The backup counts as verified if the drill measured an RTO, which happens only after a verified restore. The drill's
+    objectives are ignored, because missing one does not mean that the backup is damaged.
     """
     proven = report.rto.seconds is not None and all(check.holds for check in report.proof)
     return VerifyResult(

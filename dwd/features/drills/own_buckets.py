@@ -1,4 +1,7 @@
-"""Recognizes the canary bucket, so that it is neither exported to a cluster file nor pruned when one is applied."""
+"""Recognizes the bucket that holds the drills' test objects (canaries).
+
+Cluster configuration files ignore that bucket: exporting a file omits it, and applying a file never deletes it.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""Counts each finished request of a node, and checks each new one with the `LockoutFilter`.
+"""Connects intrusion detection to a node's requests. It applies lockouts to new requests, and counts finished ones.
 
-Hazard: this runs for every request. It reads control state only for a failed sign-in or a matching lockout.
+Hazard: this code runs for every request, so it must be fast. It reads control state only for a failed sign-in or a
+matching lockout.
 """
 
 from __future__ import annotations

@@ -1,9 +1,14 @@
 """Stores the state of intrusion detection in the control group, and reads accounts from there.
 
-security.lockout/CREDENTIAL@CIDR     a `Lockout`
-security.allowed/TARGET              an `Allowance`
-security.allowed-sql/TARGET          one that names `sql_injection`; a daemon without SQL would fail to read it
-security.familiar/ACCOUNT/           `KnownNetworks`; the last slash keeps one name from being the prefix of another
+It uses these records:
+
+    security.lockout/CREDENTIAL@CIDR   a `Lockout`
+    security.allowed/TARGET            an `Allowance` (an allow-list entry)
+    security.allowed-sql/TARGET        an `Allowance` that names the detector `sql_injection`
+    security.familiar/ACCOUNT/         the account's `KnownNetworks`
+
+Entries for `sql_injection` have their own record kind, because a daemon without SQL support would fail to parse them.
+The slash after ACCOUNT keeps a prefix lookup from also matching longer account names.
 """
 
 from __future__ import annotations
@@ -32,7 +37,8 @@ FAMILIAR = "security.familiar/"
 ADMINS_MAX = 100
 """The most administrator credentials that are read.
 
-Omitting some is safe. At worst, an administrator is wrongly treated as the last one and is not locked out.
+Omitting some is safe. The last administrator is never locked out, so at worst another administrator is mistaken for the
+last one and is not locked out either.
 """
 SWEPT_AT_ONCE = 8
 """Each write of known networks also checks this many accounts for expired records."""

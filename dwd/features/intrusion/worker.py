@@ -1,8 +1,11 @@
-"""Reports each node's request counts to the control group leader. Only the leader keeps the sliding windows, detects
-attacks and decides on lockouts.
+"""Reports each node's request counts to the control group leader, which analyzes them for attacks.
 
-Invariants: a node that has served nothing sends nothing, and a round that changes nothing writes nothing. A report is
-analyzed at most once.
+Only the leader keeps the sliding windows, runs the detectors and decides on lockouts.
+
+Invariants:
+* a node that has served no requests sends no report;
+* the leader writes to the control group only if its analysis changed something;
+* a report is analyzed at most once.
 """
 
 from __future__ import annotations

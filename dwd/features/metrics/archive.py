@@ -1,14 +1,16 @@
-"""Stores the metrics history in one SQLite file of bounded size, which one thread at a time may use.
+"""Stores a node's metrics history in one SQLite file of bounded size. Only one thread at a time may use it.
 
-Samples are appended to `journal`. When a stretch (a fixed time range) ends, its chunks go to `chunks` and its
-samples are deleted. Samples that a process left behind become chunks at the next start.
+Time is divided into fixed ranges, called stretches. A chunk holds one metric's values for one stretch. New samples are
+appended to the table `journal`. When a stretch ends, its chunks are written to the table `chunks`, and its samples are
+deleted. Samples that an earlier process left in the journal become chunks at the next start.
 
 Invariants:
 * the file and its write-ahead log together stay below `bytes_max`;
-* among the chunks not yet downsampled (`folded`), each counter increase appears exactly once, until it expires;
-* age is counted in recorded stretches, so a clock jump deletes nothing.
+* a chunk is marked as `folded` once it is downsampled into a coarser chunk. Each counter increase is in exactly one
+  unmarked chunk, until it expires;
+* a chunk's age is the number of stretches recorded after it, not clock time, so a clock jump deletes nothing.
 
-Hazard: the history is not authoritative. A damaged chunk is a gap, and a damaged file is recreated.
+Hazard: the history may lose data. A damaged chunk is read as a gap, and a damaged file is replaced by an empty one.
 """
 
 from __future__ import annotations

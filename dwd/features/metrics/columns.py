@@ -1,13 +1,15 @@
-"""Represents series as columns of numbers, with one number for each time slot.
+"""Represents time series as columns of numbers, with one number for each time slot.
 
-| metric | parts of a series | a slot holds |
+A series has several named columns, called parts:
+
+| metric | parts | value for one slot |
 | --- | --- | --- |
-| gauge | `mean`, `min`, `max` | what was seen in the slot; `min` and `max` are left out where they equal `mean` |
-| counter | `count` | its increase in the slot, so a restart loses nothing |
-| histogram | `count`, `sum`, a part for each bucket that was used | each part's increase in the slot |
+| gauge | `mean`, `min`, `max` | the values seen in the slot; `min` and `max` are omitted if they equal `mean` |
+| counter | `count` | the increase during the slot, not the total, so a restart loses nothing |
+| histogram | `count`, `sum`, and one for each bucket that was used | each part's increase during the slot |
 
-NaN marks a slot in which nothing was recorded. A downsampled gauge that disappeared also has the part
-`ended`, which is 1 in each slot at whose end the gauge was absent.
+NaN marks a slot in which nothing was recorded. If a gauge disappears, its downsampled series gets the extra part
+`ended`. That part is 1 for each slot at whose end the gauge was absent.
 """
 
 from __future__ import annotations

@@ -1,10 +1,11 @@
 """Samples one node's metrics, and computes this node's partial answer to each query.
 
-The event loop owns the in-memory data and processes it in small steps. One thread owns the file. Nothing waits for that
-thread while it fails or hangs: samples then stay only in memory, and older data is missing from answers.
+Only the event loop accesses the in-memory data, and it does so in small steps. Only one background thread accesses the
+history file. If that thread fails or hangs, nothing waits for it. New samples then stay in memory, and answers lack the
+older data that is on disk.
 
-Hazard: an idle node writes samples only when their ten-minute stretch ends, or with the first sample after a change. A
-crash can therefore lose up to ten idle minutes.
+Hazard: an idle node writes its samples to disk only every ten minutes, or when it stops being idle. A crash can
+therefore lose up to ten minutes of samples from an idle period.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Defines the resolutions of the metrics history, and downsamples finer ones into coarser ones.
 
-Each resolution is divided into fixed time ranges, called stretches. When a coarse stretch ends, its chunks are built
-from the finer chunks. Coarse data is therefore never held in memory or lost in a crash.
+Each resolution divides time into fixed ranges, called stretches. A chunk holds one metric's values for one stretch.
+When a coarse stretch ends, its chunks are built from the finer chunks on disk. Coarse data therefore never accumulates
+in memory, where a crash would lose it.
 """
 
 from __future__ import annotations

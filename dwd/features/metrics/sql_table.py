@@ -1,6 +1,9 @@
 """Implements the SQL table `metrics`. Rows come grouped by metric, newest first.
 
-Invariant: a row's interval length depends only on its age. A filter therefore selects rows but never changes them.
+Each row summarizes one series over a time interval.
+
+Invariant: the length of that interval depends only on the row's age, not on the queried time range. A WHERE clause
+therefore selects rows but never changes their values.
 """
 
 from __future__ import annotations

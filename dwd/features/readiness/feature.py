@@ -1,4 +1,4 @@
-"""Connects the features to `dwctl failover readiness`."""
+"""Declares the feature that collects the other features' configuration for `dwctl failover readiness`."""
 
 from dwd.api.plugins.feature import Feature
 from dwd.features.diagnosis.points import DOCTOR_CHECKS

@@ -1,4 +1,4 @@
-"""Calls admin methods and finds webhooks, for both real runs and dry runs."""
+"""Calls the admin API methods and looks up the webhooks that runbook steps name, for both real runs and dry runs."""
 
 from __future__ import annotations
 

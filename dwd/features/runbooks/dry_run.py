@@ -1,7 +1,7 @@
-"""Simulates a runbook. It runs checks, plans jobs and tests rights, but changes and records nothing.
+"""Simulates a runbook. It runs checks, plans jobs and tests permissions, but changes and records nothing.
 
-If an earlier step would have changed something, a failing step is marked as UNSURE instead of FAILED. The change might
-have prevented the failure.
+A step may fail only because an earlier step's change was not really made. So once the simulation has skipped a change,
+failing steps are marked as UNSURE instead of FAILED.
 """
 
 from __future__ import annotations

@@ -1,6 +1,10 @@
-"""Restores saved records. Those that would contact other servers are restored paused.
+"""Restores the control group records that a backup saved, such as alert channels and schedules.
 
-Invariant: an existing record is not changed, except that it may gain a protection.
+Records that would make this cluster contact other servers are restored paused, and stay inactive until they are
+resumed.
+
+Invariant: a record that already exists is not changed, unless its kind is merged with the saved record. Merging can
+only add protections, such as legal holds.
 """
 
 from __future__ import annotations

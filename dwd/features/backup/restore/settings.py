@@ -2,8 +2,8 @@
 
 Invariants:
 * whatever existed before the job is unchanged, except that restoring accounts also overwrites cluster settings;
-* a bucket is made with its own settings and frameworks, before any of its objects can be read;
-* nothing that reaches other servers, or deletes by itself, comes back unless `connect` was asked for.
+* a bucket is created with its own settings and compliance frameworks, before any of its objects can be read;
+* configuration that contacts other servers or deletes data automatically is restored only with the option `connect`.
 """
 
 from __future__ import annotations
@@ -327,7 +327,10 @@ def build_set_remote(dr: DrContext, saved: SavedRemote) -> SetRemote:
 
 
 def _limit_to_bucket(document: bytes) -> bytes:
-    """Limits cluster-wide holds and retentions to this bucket, because they may have ended since the backup."""
+    """Turns the cluster-wide legal holds and retentions in a saved classification into rules for this bucket only.
+
+    They may have ended since the backup, so they must not spread to other buckets again.
+    """
     saved = decode_classification(document)
     holds = tuple(replace(rule, everywhere=False) for rule in saved.holds)
     retentions = tuple(replace(rule, everywhere=False) for rule in saved.retentions)

@@ -1,6 +1,7 @@
-"""Reads restored versions back, rows from their shard and bytes from the devices, and compares them with the backup.
+"""Verifies a restore by reading the restored versions back and comparing them with the backup.
 
-A version that was there before the restore, and cannot be read, is repaired in place.
+It reads their metadata from the shards and their data from the devices. If a version already existed before the restore
+and its data is unreadable, the data is rewritten from the backup.
 """
 
 from __future__ import annotations

@@ -2,8 +2,8 @@
 
 Every call first checks what exists, so it is idempotent. A large version resumes after its last staged block.
 
-Invariant: a caller that restores only some versions of a key first restores what `iter_latest_pending` yields. So an
-older version never becomes the current one, wherever the restore stops.
+Invariant: an older version never becomes its key's current version, even if the restore stops halfway. To ensure this,
+a caller that restores only some versions of a key first restores the latest one, which `iter_latest_pending` yields.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ class VersionWriter:
         self._uncommitted: set[StoredBlock] = set()
 
     async def fill(self, items: Sequence[Item]) -> None:
-        """Restores the items whose version slots are empty."""
+        """Restores the versions that do not exist in the cluster, unless a client has changed or deleted them."""
         inspected = await self._source.inspect(self._row.name, [item.version_lookup for item in items])
         pairs = zip(items, inspected, strict=True)
         await self._write_versions([(item, 0) for item, slot in pairs if slot.content is None and not slot.touched])

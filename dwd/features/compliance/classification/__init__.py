@@ -1,4 +1,4 @@
-"""Assigns data classes, checks writes against them, and disposes of classified data.
+"""Assigns data classes to objects, checks writes against them, and permanently deletes classified data.
 
-Changes enter at `classifier`, writes at `write_screen`, and disposals at `disposal.job`.
+`classifier` changes classes, `write_screen` checks writes, and `disposal.job` deletes data.
 """

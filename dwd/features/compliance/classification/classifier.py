@@ -1,7 +1,10 @@
-"""Changes the labels, retentions and legal holds of single buckets, including deleted ones, and of all buckets.
+"""Edits the classification of buckets: their data class labels, retentions and legal holds.
 
-Every change names the document that it replaces, so that two operators cannot undo each other. A change to several
-buckets is validated for all of them first, and then applied one by one. It can be repeated if it is interrupted.
+An edit applies to one bucket, which may be a deleted one, or to all buckets. Each write is a compare-and-swap on the
+stored classification, so that concurrent operators cannot overwrite each other's edits.
+
+An edit to several buckets is first validated for all of them, and then applied to one bucket at a time. It can be
+repeated if it is interrupted.
 """
 
 from __future__ import annotations

@@ -1,10 +1,12 @@
 """Checks object writes against the compliance rules.
 
-SOC 2 rejects unclassified data, and PCI-DSS rejects card numbers outside the class pci. Some writes are also sampled
-for the detectors of sensitive data.
+Under SOC 2, objects without a data class are rejected. Under PCI-DSS, card numbers are rejected unless the object has
+the data class `pci`. Some writes are also sampled for the detectors of sensitive data.
 
-Invariants: a body with a forbidden card number raises before it ends, so it never becomes an object. The detectors
-neither delay nor refuse a write. A bucket that uses none of this costs two look-ups in memory.
+Invariants:
+* reading a body with a forbidden card number raises an error before the body ends, so the object is never stored;
+* the detectors neither delay nor refuse a write;
+* a write to a bucket without any of these rules costs only two lookups in memory.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Determines the state of each compliance check, and records its history.
 
-A check's probe looks for existing violations. Its self-test attempts something forbidden, and expects a refusal.
+A check has two parts. Its probe looks for existing violations. Its self-test attempts something forbidden, and expects
+a refusal. Checks are assessed for a scope, which is one framework on one bucket or on the whole cluster.
 
 Invariants: a check counts as enforced only while its probe finds nothing and its last self-test was refused. If the
 probe or the self-test cannot run, the check is "not assessed".
@@ -38,9 +39,9 @@ RETEST_MS = 6 * 3_600_000
 RETRY_MS = 300_000
 """The delay before a self-test that did not pass is retried."""
 OUTAGE_MS = 900_000
-"""The time without an assessment after which all self-tests run again.
+"""If no assessment has run for this long, all self-tests run again.
 
-Rerunning them after shorter gaps would itself cause further gaps.
+Shorter gaps do not trigger this, because running all self-tests is slow and would itself cause another gap.
 """
 STEP_SECONDS = 30.0
 STATE_CHANGED, SELF_TEST = "compliance:StateChanged", "compliance:SelfTest"

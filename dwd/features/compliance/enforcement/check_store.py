@@ -1,11 +1,15 @@
-"""Stores the status and the history of each check in the control group.
+"""Stores the status and the history of each compliance check in the control group, in these records:
 
     compliance.sheet/FRAMEWORK/BUCKET/           the current `ScopeStatus`; BUCKET is * for the cluster
-    compliance.history/FRAMEWORK/BUCKET/TIME     the states from that time on
-    compliance.search/FRAMEWORK/BUCKET/          the progress of the search for plaintext; removed with the status
+    compliance.history/FRAMEWORK/BUCKET/TIME     the states of the checks from that time on
+    compliance.search/FRAMEWORK/BUCKET/          the progress of the search for unencrypted objects
 
-Invariants: a status and its history entries change together, and only if the status is unchanged since it was read.
-Hazard: these records are not authenticated. Reports compare the history with the audit log.
+The search record is removed together with the status.
+
+Invariant: a status and its history entries are written atomically, and only if the status is unchanged since it was
+read.
+Hazard: these records are not authenticated, so a direct database edit could falsify them. To detect that, reports
+compare the history with the audit log.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
-"""Records the end of each protection in the audit log, even if another region ended it.
+"""Writes an audit record whenever a data protection, such as a legal hold or a retention, ends.
 
-The control group writes an event in the transaction that ends the protection. The cursor advances only after the audit
-log has the record, so a crash may repeat a record but loses none.
+This includes protections that another region ended. The transaction that ends a protection also adds a cluster event to
+the control group, and this worker copies those events to the audit log. It advances its cursor only after the audit log
+has the record, so a crash may repeat a record but loses none.
 """
 
 from __future__ import annotations

@@ -1,8 +1,10 @@
-"""Rejects requests that the enabled frameworks forbid. Every API runs this check after authentication.
+"""Rejects requests that the enabled compliance frameworks forbid. Every API runs this check after authentication.
 
-Invariants: decisions use this node's cached state. The control group is consulted only before a refusal that may rest
-on stale state. An operator's call that touches no object needs no grant and no assigned token, so operators cannot be
-locked out.
+Invariants:
+* decisions use this node's cached state. The control group is consulted only before a refusal that stale state may have
+  caused;
+* an operator's call that touches no object needs no access grant, and its token need not be assigned to a person. These
+  rules therefore cannot lock operators out of administering the cluster.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Stores the owners of keys, their grants, and the uses of emergency access."""
+"""Stores who may access regulated data.
+
+The records say which person each access key or token is assigned to, and which buckets and prefixes each person may
+access (grants). They also list each use of emergency (break-glass) access.
+"""
 
 from __future__ import annotations
 

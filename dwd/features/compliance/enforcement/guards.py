@@ -1,4 +1,7 @@
-"""Tells from memory which frameworks are enabled, in the daemon and in gateway workers."""
+"""Reports which compliance frameworks are enabled, and refuses Signature Version 2 on the buckets that they cover.
+
+It reads only in-memory state, and works both in the daemon and in gateway worker processes.
+"""
 
 from __future__ import annotations
 

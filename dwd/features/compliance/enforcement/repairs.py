@@ -1,4 +1,8 @@
-"""Records repairs of the settings from node startup on, even before `SettingsWatch` is loaded."""
+"""Remembers that this node's copy of the settings table was found corrupt or edited, so that compliance can report it.
+
+Such a table is repaired from the other replicas within seconds, possibly before `SettingsWatch` is loaded. This small
+module is therefore active from node startup on.
+"""
 
 from __future__ import annotations
 

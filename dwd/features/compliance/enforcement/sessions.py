@@ -1,7 +1,9 @@
 """Logs off idle operators and tokens. Each node tracks activity in memory and saves it to the control group later.
 
-Invariants: a session never outlasts the idle limit. On another node or after a restart, it may end early. The
-difference is at most a fifteenth of the limit, plus one worker interval.
+Invariant: a session never outlasts the idle limit.
+
+A session may end early on another node or after a restart, because its latest activity was not saved yet. It ends early
+by at most a fifteenth of the limit, plus one worker interval.
 """
 
 from __future__ import annotations

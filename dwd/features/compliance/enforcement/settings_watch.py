@@ -1,7 +1,8 @@
 """Detects settings that were edited directly in this node's database.
 
-The stored settings must equal an authenticated snapshot, the baseline, with the later change history applied. Every
-node checks this, because a direct edit may affect only one replica. A node reports any difference in a record.
+The baseline is an authenticated snapshot of the settings. Applying the later change history to it must give the stored
+settings. Every node checks this, because a direct edit may affect only one replica. A node that finds a difference
+reports it in a control group record, so that the other nodes see it.
 """
 
 from __future__ import annotations

@@ -1,10 +1,12 @@
-"""Stores incidents in the control group, and builds their timelines from the event history.
+"""Stores incidents in the control group, and builds their timelines from the cluster's event history.
 
-    incident.open/N, incident.closed/N   the incident; all open incidents fit in one page of records
-    incident.story/N                     its notes and events
-    incident.count/all                   the last number
+It uses these records, where N is the incident's number:
 
-A single command updates an incident's records and adds the cluster event.
+    incident.open/N, incident.closed/N   the incident; one page of a record listing holds all open incidents
+    incident.story/N                     its timeline of notes and events
+    incident.count/all                   the last incident number that was assigned
+
+One atomic command updates an incident's records and adds a cluster event about the update.
 """
 
 from __future__ import annotations

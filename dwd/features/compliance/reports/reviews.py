@@ -1,10 +1,15 @@
-"""Stores access reviews in the control group, expires unattested access, and provides the check access.review.
+"""Stores access reviews in the control group, and revokes the access that nobody confirms (attests) in time.
 
-    review.head/N              the review; all reviews fit in one page of records
-    review.page/N/DRAFT/K      its entries, written before the head that names the draft
+It also provides the compliance check access.review. It uses these records, where N is the review's number:
 
-Invariants: one review is open at a time. An entry is marked as expiring before its access is taken away, so an
-attestation and an expiry never both succeed.
+    review.head/N              the review; one page of a record listing holds all reviews
+    review.page/N/DRAFT/K      a page of the review's entries
+
+DRAFT is a random ID of one attempt to open the review. The pages are written first, and then the head, which contains
+that ID. Pages of a failed attempt are therefore ignored.
+
+Invariants: one review is open at a time. An entry is marked as expiring before its access is revoked, so confirming and
+revoking the same access never both succeed.
 """
 
 from __future__ import annotations

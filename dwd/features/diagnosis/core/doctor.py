@@ -1,6 +1,6 @@
-"""Runs all checks over the facts.
+"""Runs the checks of `dwctl doctor` on the facts that were gathered about the cluster.
 
-Invariant: a check passes only if all the facts it needs were there.
+Invariant: a check never passes if some of the facts that it needs could not be gathered.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Rehearses silent corruption on the devices of a scratch node."""
+"""Rehearses silent corruption on the devices of a temporary (scratch) node."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""Rehearses a region failover: unplanned in a scratch federation, or planned in the real one.
+"""Rehearses a region failover: an unplanned one in a temporary federation, or a planned one in the real federation.
 
-A client writes all through the drill, with a load balancer in front of it.
+A simulated client writes throughout the drill. A simulated load balancer routes its writes to a healthy region.
+
 Source: deploy/haproxy/regions.cfg for the health checks and their timing.
 """
 

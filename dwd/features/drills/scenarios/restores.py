@@ -1,4 +1,7 @@
-"""Rehearses the loss of the whole cluster: full-restore, point-in-time and key-loss."""
+"""Rehearses the loss of the whole cluster, by restoring a backup into a temporary cluster.
+
+It implements the scenarios `full-restore`, `point-in-time` and `key-loss`.
+"""
 
 from __future__ import annotations
 

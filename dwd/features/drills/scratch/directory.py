@@ -1,7 +1,10 @@
-"""Provides a scratch directory in which dwctl may start daemons. A reaper process cleans it up.
+"""Provides a temporary directory in which a drill runs daemons through dwctl.
 
-Invariant: the reaper starts before any other process. The owner and the reaper share a lock on the directory, so an
-unlocked directory is abandoned.
+The process that runs the drill owns the directory. A separate reaper process kills the daemons and removes the
+directory when the owner finishes or dies.
+
+Invariant: the reaper starts before any other process in the directory. The owner and the reaper both hold a lock on the
+directory. An unlocked directory has therefore lost both, and is abandoned.
 """
 
 from __future__ import annotations

@@ -1,7 +1,10 @@
-"""Runs as a process that removes a scratch directory once its owner has finished, died or frozen.
+"""Runs as a separate process that cleans up a drill's temporary directory.
 
-The owner writes heartbeats to the reaper's standard input. The kernel closes that pipe however the owner exits. A
-process belongs to the directory if its working directory is below it and its environment has MARK.
+It kills the directory's processes and removes its files once the owner, the process that runs the drill, has finished,
+died or frozen. The owner writes heartbeats to the reaper's standard input. The kernel closes that pipe no matter how
+the owner exits.
+
+A process belongs to the directory if its working directory is inside it, and the environment variable MARK names it.
 """
 
 from __future__ import annotations

@@ -1,10 +1,13 @@
-"""Counts the requests that one node has seen since its last report.
+"""Counts the requests that one node has seen since its last report to the control group leader.
 
-Invariants: memory is bounded whatever clients send, and failures never displace successful requests. Only a checksum of
-an unknown key is kept, because it may be a secret that was typed into the wrong field.
+Invariants:
+* memory is bounded, whatever clients send;
+* failed sign-ins are counted separately, so a flood of them cannot crowd out the counts of successful requests;
+* only a checksum of an unknown access key is kept, because it may be a secret that was typed into the wrong field.
 
-This module also detects ransomware, which reads an object and then overwrites it with random-looking bytes.
-Only one object in ONE_IN is tracked. A keyed hash of the name selects it, so an attacker cannot tell which.
+This module also detects ransomware, which reads an object and then overwrites it with random-looking bytes. Only one in
+every ONE_IN objects is tracked. A keyed hash of the object's name selects it, so an attacker cannot tell which objects
+are tracked.
 """
 
 from __future__ import annotations

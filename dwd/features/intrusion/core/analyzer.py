@@ -21,7 +21,7 @@ from dwd.features.intrusion.core.windows import Counts, Members
 
 OF_A_SUBJECT = Rate(per_second=1 / (10 * MINUTE_SECONDS), burst=1)
 OF_A_DETECTOR = Rate(per_second=1 / 10, burst=30)
-"""Rate limits on recorded detections.
+"""A rate limit on the detections that each detector records.
 
 A detection that locks out or throttles is always recorded, because the number of lockouts is already bounded.
 """

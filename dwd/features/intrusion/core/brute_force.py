@@ -1,6 +1,7 @@
-"""The detectors of failed sign-ins: brute force, spraying, enumeration, and guessing from many addresses.
+"""Detects attacks in failed sign-ins: brute force, spraying, enumeration, and guessing from many addresses.
 
-Invariant: unless `security.lock_familiar` is on, no failure causes a lockout that applies to a known network.
+Invariant: failed sign-ins never lock an account out of a network from which it has signed in before (a known network).
+The setting `security.lock_familiar` turns this protection off.
 Source: Microsoft Entra, "smart lockout", for treating known networks separately.
 """
 

@@ -1,6 +1,6 @@
 """Holds the inputs and results of one round of attack analysis, and chooses the action for each detection.
 
-Invariant: no action locks out the last administrator, or a caller without a key or token.
+Invariant: the last administrator is never locked out. Neither is a caller that uses no access key or token.
 """
 
 from __future__ import annotations

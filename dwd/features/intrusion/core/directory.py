@@ -1,6 +1,7 @@
 """Defines the account and bucket data that intrusion detection needs.
 
-This includes the networks from which an account has signed in. Brute force cannot lock the account out there.
+This includes each account's known networks, from which it has signed in before. By default, failed sign-ins cannot lock
+an account out of those networks.
 """
 
 from __future__ import annotations

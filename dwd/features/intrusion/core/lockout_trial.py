@@ -1,4 +1,7 @@
-"""Simulates a lockout of the self-test's key. It uses the real detector and policy, and stores nothing."""
+"""Simulates a lockout, so that a compliance self-test can verify that repeated failed sign-ins lock a key.
+
+It applies the real detector and policy to the self-test's temporary access key, and stores nothing.
+"""
 
 from __future__ import annotations
 

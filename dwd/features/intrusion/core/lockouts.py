@@ -1,12 +1,14 @@
 """Defines the lockouts and allow-list entries that the control group stores.
 
-    credential  place       what it does
-    key         address     the key is refused there, unless its account has used that network before
-    key         UNFAMILIAR  the key is refused in every network that its account has not used before
-    key         none        the key is refused everywhere; only its own signed requests can bring this about
-    none        address     the address is blocked: each key gets one try there, and all failures get the same answer
+A lockout names a credential, a place (an address or network), or both:
 
-An address may also be a network.
+    credential  place       effect
+    key         address     the key is refused at that address, unless its account has used that network before
+    key         UNFAMILIAR  the key is refused in every network that its account has not used before
+    key         none        the key is refused everywhere
+    none        address     each key gets one try from that address, and all failures get the same error
+
+Only correctly signed requests can get a key refused everywhere, so an attacker without the secret cannot cause that.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""The job that disposes of data, and the certificates that it issues."""
+"""Implements disposal: a job that permanently deletes data and issues a signed certificate of the deletion."""

@@ -1,4 +1,4 @@
-"""Certificates of disposal: what they say, their signed form, and where they are kept."""
+"""Defines, signs and stores disposal certificates, which attest that data was permanently deleted."""
 
 from __future__ import annotations
 

@@ -1,7 +1,11 @@
-"""Erases the bytes that deletion leaves in shared bundles and in the devices' volumes.
+"""Erases the bytes that remain on disk after a disposal job has deleted objects.
 
-Both steps work by bucket, not by recorded block, because a rewrite or a new profile may have moved the bytes. Both are
-safe to repeat or to run late, like the workers whose code they reuse.
+There are two steps. The first rewrites bundles, which are blocks that several small objects share. The second makes the
+devices erase deleted data from their volume files.
+
+Both steps cover whole buckets, not only the blocks that the job recorded. A bundle rewrite or a change of redundancy
+profile may have moved the bytes to other blocks. Both steps are safe to repeat or to run late, like the background
+workers whose code they reuse.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
-"""Records what a disposal will delete, so that the devices can be checked afterward.
+"""Records the blocks that a disposal job will delete, so that the devices can be checked for them afterward.
 
-Tags can change, and a deleted version no longer shows why its older versions were selected. So when the class comes
-from tags, versions are recorded too, as digests that hide their keys.
+If objects get their data class from tags, the selected versions are recorded too, because the selection cannot be
+recomputed later. Tags can change. Also, older versions may be selected only because of a newer version's tags, which
+are gone once that version is deleted. Versions are recorded as digests, which hide their keys.
 """
 
 from __future__ import annotations
@@ -63,7 +64,7 @@ class Inventory:
     blocks: int = 0
     records: int = 0
     sampled: bool = False
-    """There were more blocks than BLOCKS_MAX, or more source buckets than OWNERS_MAX."""
+    """Whether the inventory is partial, because there were more than BLOCKS_MAX blocks or OWNERS_MAX source buckets."""
     going_key: str = ""
     """The last key with a version to delete. Listings are newest first, so its remaining versions are older."""
     noted: int = 0

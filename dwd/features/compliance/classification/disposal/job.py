@@ -1,8 +1,10 @@
-"""The job `class.dispose`: permanently deletes data, verifies the deletion, and issues a signed certificate.
+"""The job `class.dispose`, which permanently deletes data, verifies the deletion, and issues a signed certificate.
 
-Invariants: data under a lock, retention or hold is never deleted. No certificate is issued while a shard still lists a
-version that the job must delete. The certificate names every other remaining trace of the data. A deletion never
-exposes a retained older version as its key's current version.
+Invariants:
+* data under an object lock, a retention or a legal hold is never deleted;
+* no certificate is issued while a shard still lists a version that the job must delete;
+* the certificate lists every other place where the data may remain, such as backups;
+* if an older version must be kept, deleting the newer versions never makes it the key's current version.
 """
 
 from __future__ import annotations
@@ -224,9 +226,10 @@ class DisposalKind:
         await stock.keep(replace(inventory, bundles_rewritten=rewrites and inventory.named, copied=copied))
 
     async def _purge(self, job: RunningJob, stock: Stock, inventory: Inventory) -> proof.Traces:
-        """Purges the devices and returns the traces that remain.
+        """Makes the devices erase the deleted data, and returns the traces of it that remain.
 
-        A purge misses data deleted after it began, so live traces are counted beforehand, and only once.
+        A purge misses data that is deleted after it began. A later search would no longer count such data as in use,
+        and would wrongly report it as erased. The traces are therefore searched only once, before the purge.
         """
         _, listing = self._read(job.arguments)
         if job.cursor:
@@ -334,9 +337,10 @@ async def _require_inventory(stock: Stock) -> Inventory:
 
 
 async def find_concurrent_restores(listing: Listing, disposal: JobId, began: Stamp) -> AsyncIterator[str]:
-    """Finds the restores that may have brought back what a disposal has deleted.
+    """Yields the names of the restore jobs that may have brought back data that a disposal has deleted.
 
-    Yields job names. The disposal waited for earlier restores, but copies made by `--overwrite` count as new data.
+    These are the restores into the same place that started after the disposal. The disposal waits for earlier restores,
+    so those matter only with `--overwrite`. The copies that this option makes count as new data, and are not deleted.
     """
     place, before, more = listing.spec, NEWEST, True
     while more:

@@ -31,7 +31,7 @@ class Traces:
     unpurged: set[DeviceId] = field(default_factory=set)
     """Devices that answered, and could not search and compact their volumes."""
     with_orphans: set[DeviceId] = field(default_factory=set)
-    """Devices with fragments of the bucket that no row names. An interrupted rewrite leaves such copies."""
+    """Devices with fragments of the bucket that no metadata references. An interrupted rewrite leaves such copies."""
 
 
 def is_complete(inventory: Inventory, traces: Traces) -> bool:

@@ -1,1 +1,4 @@
-"""The probes and self-tests of the checks."""
+"""Implements the compliance checks.
+
+A check's probe looks for existing violations. Its self-test attempts something forbidden, and expects a refusal.
+"""

@@ -1,7 +1,8 @@
-"""The checks of data classes and of card numbers.
+"""Implements the compliance checks for data classes and card numbers.
 
-A self-test's write carries a precondition that cannot hold, so it stores nothing even where it is not refused. No
-self-test tries to delete a real version: it only calls the check that every deletion must pass.
+Their self-tests attempt forbidden actions, but cannot change data even if enforcement fails. Each test write carries a
+precondition that is never true, so it stores nothing. No test deletes a real version. It only calls the function that
+authorizes every deletion.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Builds the checks of one node, each from its self-test and its probe."""
+"""Builds a node's table of compliance checks, by pairing each check's self-test with its probe for violations."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""People, their grants, and the decision whether a grant covers a request.
+"""Defines grants, which let a person access regulated data, and decides whether a grant covers a request.
 
-A grant never adds permissions. The bucket's owner, policy and access lists must allow the request too.
+A grant is an additional requirement, and never adds permissions. The bucket's ownership, policy and ACLs must allow the
+request too.
 """
 
 from __future__ import annotations

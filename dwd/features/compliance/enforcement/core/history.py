@@ -1,4 +1,7 @@
-"""The states of checks, the history entries for their changes, and the periods that reports read."""
+"""Defines the states of compliance checks, and the history entries that record their changes.
+
+For reports, it converts that history into periods with one state each.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The position and the result of a search for plaintext."""
+"""Defines the progress and the result of a search for unencrypted objects."""
 
 from __future__ import annotations
 

@@ -1,10 +1,14 @@
-"""Compares the stored history of checks with the state changes in the audit log. The stored history is not
-authenticated, so it could have been edited.
+"""Compares the stored history of compliance checks with the state changes in the audit log.
 
-Invariants: the comparison only makes a state worse. A logged violation that the history lacks is reported as a
-violation. Any other difference is reported as not assessed, because a crash can lose events.
-Hazard: release 1.1 logs neither the start of a gap nor the end of a scope, so the history may have these without an
-event. The `before` of the next event shows whether there was one, but not when it started.
+The stored history is not authenticated, so it could have been edited.
+
+Invariants: the comparison can only make a reported state worse. A violation that is in the audit log but not in the
+history is reported as a violation. Any other difference is reported as "not assessed", because a crash can lose audit
+events.
+
+Hazard: release 1.1 writes no audit event when assessments stop (a gap) or a framework is disabled. The history may
+therefore contain such changes without a matching event. The `before` field of the next event shows whether such a
+change happened, but not when.
 """
 
 from __future__ import annotations

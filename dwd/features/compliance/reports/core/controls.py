@@ -11,7 +11,7 @@ from dwd.base.frozen import frozen
 
 @frozen
 class Control:
-    """One paragraph of a framework. A control without checks is entirely the user's responsibility."""
+    """One requirement of a framework. If it has no checks, the user must meet it by other means."""
 
     paragraph: str
     also: tuple[str, ...] = ()

@@ -1,4 +1,4 @@
-"""Reports slow fallbacks that a daemon uses because Python, a library, the kernel or a disk lacks a feature."""
+"""Reports where a daemon uses a slower fallback because Python, a library, the kernel or a disk lacks a feature."""
 
 from __future__ import annotations
 
