@@ -1,7 +1,10 @@
 """Monitors the free space on the metadata disk.
 
-The measurements determine the sizes of the ballast file, the Raft log and the WALs. The monitor is a plain task instead
-of a worker: it runs before the groups open, needs no quorum, and cannot be paused.
+The measurements determine the sizes of the Raft log, the WALs and the ballast file, which reserves space for
+emergencies.
+
+The monitor is a plain asyncio task instead of a managed background worker. It has to run before the Raft groups open
+and without a quorum, and must never be paused.
 """
 
 from __future__ import annotations

@@ -1,7 +1,9 @@
 """Refuses new objects in shards whose metadata disks are full. Every process of every node makes this check.
 
-A node that is low on space reports this in a record of the control group. Commands are checked before they are
-proposed, so all replicas still apply each log entry in the same way. Only commands that store objects are refused.
+A node that is low on space reports this in a record of the control group. Only commands that store objects are refused.
+
+The check runs before a command is proposed, not when it is applied. Replicas may see different reports, and must still
+apply each log entry in the same way.
 """
 
 from __future__ import annotations

@@ -1,12 +1,13 @@
 """Defines the interfaces of job kinds and running jobs. Packages define kinds, and `dwd.node.jobs` registers them.
 
-`plan` changes nothing, and its result is stored in the job's row. `run` performs one step at a time.
-`verify` checks at the end that the job reached its goal.
+A kind's `plan` method describes the job without changing anything, and the plan is stored with the job. `run` performs
+one step at a time. `verify` checks at the end that the job reached its goal.
 
 Invariants that every kind must keep:
-* a step may be run again from its last reported cursor, at any time, by another node: it is idempotent;
-* whatever a step changes in metadata goes through `RunningJob.control` and `RunningJob.shard`, which refuse a runner
-  that lost its lease. What cannot carry a lease (a call to a device) must be harmless when done twice or late.
+* each step is idempotent, because another node may run it again from its last reported cursor at any time;
+* a step changes metadata only through `RunningJob.control` and `RunningJob.shard`, which refuse a runner that lost its
+  lease. Other actions, such as calls to devices, are not checked against the lease. They must be harmless when done
+  twice or late.
 """
 
 from __future__ import annotations

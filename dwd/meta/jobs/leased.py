@@ -1,9 +1,9 @@
 """Holds the state of a job that this node has leased, writes its progress and renews its lease.
 
 Invariants:
-* nothing is proposed for the job after the lease is known to be lost, nor after it may have lapsed by this node's own
-  clock; proposals still in flight are fenced by their epoch;
-* reports are written one after another, in the order they were made.
+* no command is proposed for the job once the lease is known to be lost, or may have expired by this node's clock.
+  Commands already in flight carry the lease's epoch, and are refused if a newer lease exists;
+* progress reports are written one after another, in the order in which they were made.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Moves a group's WAL into its database file, and keeps the WAL within a size limit.
 
-Invariant: no checkpoint follows an I/O error, not even when the database closes. SQLite would skip the pages that it
-has already copied, see its next sync succeed, and remove the WAL with their only copy.
+Invariant: after an I/O error, no further checkpoint runs, not even when the database closes. A failed sync may have
+lost pages that SQLite considers copied. Another checkpoint would skip those pages, sync successfully, and then remove
+the WAL, which holds their only copy.
 """
 
 from __future__ import annotations

@@ -1,13 +1,13 @@
 """Applies a shard's log entries in a separate helper process, called a shard process.
 
-If no shard process is available, the daemon applies the entries itself.
-
-The daemon takes the database back for a snapshot install, a split or a rewrite. The next batch delegates it again.
+If no shard process is available, the daemon applies the entries itself. The daemon also takes the database back to
+install a snapshot, split the shard or rewrite the file. The next batch delegates the database again.
 
 Invariants:
-* the database has one writer: this process opens it only after the other has closed it or has exited;
-* a commit outlives the process that made it, so applying resumes from the position in the database;
-* outcomes that were lost with a process are returned empty, and a retry reads them from the session;
+* the database has one writer. The daemon opens it only after the shard process has closed it or has exited;
+* a commit survives the exit of the process that made it, so applying resumes from the log position in the database;
+* if a shard process exits after a commit but before replying, `apply` returns empty outcomes for those entries. The
+  sender then retries, and gets the real outcome from its stored client session;
 * a database whose write or sync has failed is not opened again, by any process.
 """
 

@@ -1,5 +1,7 @@
 """Gives another process (a guest) read access to a node's databases while the daemon writes to them.
 
+When the daemon replaces a group's database file, the new file gets a higher generation number.
+
 Invariants:
 * a guest opens databases read-only, so it never makes a checkpoint or removes a write-ahead log;
 * once the daemon has reported a group's generation number, no older generation is opened or kept open.

@@ -1,10 +1,10 @@
 """Implements `dwd.raft.ports.StateMachine` for one group on a SQLite database.
 
 Invariants:
-* a batch changes position, sessions and rows in one transaction: after a crash the database is at the end of some
-  batch, and the log is applied again from there;
+* a batch of log entries changes the applied log position, the client sessions and the data in one transaction. So after
+  a crash the database is at the end of some batch, and the log is applied again from there;
 * in-memory state is rolled back with a failed transaction, so a batch can be tried again;
-* a database once found damaged is not used again: every later call raises Corrupt until a snapshot is installed.
+* a database that was found damaged is not used again. Every later call raises Corrupt until a snapshot is installed.
 """
 
 from __future__ import annotations

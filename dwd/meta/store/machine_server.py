@@ -1,4 +1,4 @@
-"""Runs the state machines that the daemon delegates to this shard process (see `delegating_machine`).
+"""Runs, in a helper process, the shard state machines that the daemon delegates to it (see `delegating_machine`).
 
 Requests and replies are lists of byte strings:
 
@@ -6,7 +6,8 @@ Requests and replies are lists of byte strings:
     entries   [index u64, term u64, stamp u64, kind u8]... as one argument, then each payload
     reply     [empty] [result]..., or [an error, encoded by dwd.base.wire]
 
-Invariant: this process writes only to the live database. It never creates, replaces or removes a generation.
+Invariant: this process writes only to the database file that is in use. Only the daemon creates, replaces or removes
+database files.
 """
 
 from __future__ import annotations

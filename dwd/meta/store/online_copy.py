@@ -1,7 +1,9 @@
 """Copies a live database with SQLite's backup API, at full speed, in a separate read transaction.
 
-The transaction covers the log position and all pages, so the copy is consistent. It ends with the copy, because it
-blocks full WAL checkpoints. The copy is only sent to others, so it needs no sync, journal or recovery.
+The log position and all pages are read in that one transaction, so the copy is consistent. The transaction ends as soon
+as the copy is done, because an open reader blocks full WAL checkpoints.
+
+The copy is written without syncs or a journal. It is temporary, and does not have to survive a crash.
 """
 
 from __future__ import annotations

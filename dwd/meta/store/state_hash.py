@@ -1,13 +1,15 @@
-"""Maintains a database's state hash: one sum of row hashes per table, updated on every row change.
+"""Maintains a database's state hash, which replicas compare. It is built from one sum of row hashes per table.
 
-SQLite's pre-update hook reports each changed row, including replaced and cascaded ones, so no statement can bypass it.
-Each batch stores the sums and their log index in its transaction. Sums that are missing or use another definition are
-recomputed from the rows.
+SQLite's pre-update hook reports each changed row, including replaced and cascaded ones. So no statement can change a
+row without updating its table's sum. Each batch of log entries stores the sums and their log index in its transaction.
+If the stored sums are missing or use another hash definition, they are recomputed from the rows.
 
-This module's two tables are not summed. Neither is `position`, whose fields go directly into the digest.
+The two tables in which this module stores sums and checkpoints are not summed. Neither is the table `position`, whose
+fields go directly into the digest.
 
-A scan rehashes the rows in key order, a few at a time between batches. Changes to rows that it has passed also update
-its sum. The two sums therefore match at the end of a table unless a row is corrupt.
+A scan detects corrupt rows. It rehashes a table in key order, a few rows at a time between batches, to build a second
+sum. A change to a row that the scan has already passed updates both sums. So at the end of the table, the two sums
+match unless a row is corrupt.
 """
 
 from __future__ import annotations

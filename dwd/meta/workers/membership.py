@@ -1,6 +1,7 @@
-"""Reconciles the membership of each group that this node leads, one safe step at a time.
+"""Reconciles the Raft membership of each group that this node leads, one safe step at a time.
 
-Only this worker changes members. Operators change the desired placement (`dwd.meta.core.pins`).
+Only this worker adds and removes members. Operators only set which nodes should have a group's replicas
+(`dwd.meta.core.pins`).
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ STEP_SECONDS = 10.0
 REACHABLE_SECONDS = 3.0
 REFUSED_SECONDS_MIN = 0.5
 REFUSED_SECONDS_MAX = 10.0
-"""The backoff range for a node that failed to create or drop a replica."""
+"""The longest backoff for a node that failed to create or drop a replica."""
 STARTING_SECONDS = 10.0
 """How long a failing node is retried at the shortest interval before its backoff starts to double.
 

@@ -1,7 +1,7 @@
 """Checks at startup, before the node takes part in anything, that no other daemon uses its identity.
 
-A copied directory or a cloned machine runs the same node twice. Peers would believe each in turn: addresses, replicas
-and fragments would switch every few seconds, and each copy would lack the other's writes.
+Copying a node's directory, or cloning its machine, can start the same node twice. Peers would then alternate between
+the two copies every few seconds. Each copy would get only some of the replica and fragment writes.
 
 Hazard: only this node's earlier addresses are probed. A copy that runs anywhere else is not detected.
 """
@@ -18,7 +18,7 @@ from dwd.runtime.concurrency import fan_out
 
 ASK_SECONDS = 2.0
 _FIRST_INCARNATION = 1
-"""The incarnation sent in probes. Any value works, because a node ignores announcements under its own ID."""
+"""The address version number sent in probes. Any value works, because a node ignores announcements with its own ID."""
 
 
 async def require_no_duplicate(telling: Gossip, node: NodeId, places: Iterable[str]) -> None:

@@ -1,8 +1,10 @@
 """Announces this node's address to the other nodes, and discovers their current addresses.
 
-While this node has no control group leader, or its address is not committed yet, it tries all known addresses. Those
-include the configured seeds and the addresses that peers report. Nodes that have moved find each other through any node
-that has not, or through a seed. With a leader, it probes only nodes with conflicting addresses.
+A node searches actively while it knows no control group leader, or while the control group has not stored its address
+yet. It then tries all known addresses, including the configured seeds and the addresses that peers report. So nodes
+whose addresses changed find each other through a seed, or through any node that kept its address.
+
+At other times, it probes only the nodes for which it knows more than one address.
 """
 
 from __future__ import annotations

@@ -1,10 +1,12 @@
 """Holds the known addresses of the cluster's nodes, including this one, and keeps them across restarts.
 
-A file stores this node's announced address, and those announced by others that are not yet committed.
+A file stores the address that this node announces. It also stores the addresses that other nodes announced (hints),
+until the control group has committed them. An incarnation is an announcement's version number: the higher one wins.
 
     identity_dir/addresses.json   {"own": {"address": "host:port", "incarnation": 3}, "hints": {node: {...}, ...}}
 
-A damaged or missing file only causes delay. The node takes its incarnation from the clock, and asks its peers again.
+A damaged or missing file only delays discovery. The node then derives a new incarnation from the clock, and learns the
+other addresses from its peers again.
 """
 
 from __future__ import annotations

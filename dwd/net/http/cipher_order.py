@@ -1,7 +1,9 @@
 """Makes a TLS 1.3 server prefer AES-128-GCM, which is faster than AES-256-GCM and as strong as the key exchange.
 
-Invariant: only OpenSSL's built-in order is changed. Suites that the system's configuration chose stay as they are.
-Hazard: Python has no call for this. Like aiofastnet, it relies on the `SSL_CTX` being the first field of a context.
+Invariant: the cipher suites are reordered only if they are OpenSSL's built-in default. Suites that the system's
+configuration chose stay as they are.
+Hazard: Python's `ssl` module cannot set TLS 1.3 suites, so this module calls OpenSSL through ctypes. Like the library
+aiofastnet, it assumes that the `SSL_CTX` pointer is the first field of an `ssl.SSLContext`.
 """
 
 from __future__ import annotations

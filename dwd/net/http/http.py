@@ -1,9 +1,10 @@
 """Configures aiohttp's low-level HTTP server for this node's listeners.
 
 One handler receives all requests, with their raw targets and unmodified bodies. A connection is reused only if the
-start of the next request can be found.
+server can tell where the current request's body ends, and so where the next request starts.
 
-Hazard: aiohttp would by default unpack bodies sent with Content-Encoding: gzip (auto_decompress).
+Hazard: by default, aiohttp decompresses bodies sent with `Content-Encoding: gzip`, which would change the stored bytes.
+So `auto_decompress` must stay off.
 """
 
 from __future__ import annotations

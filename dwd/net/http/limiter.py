@@ -3,11 +3,13 @@
 A *head* is a request line with its headers. A connection is *waiting* until its first head is complete, and again
 between requests. Otherwise it is *busy*.
 
-At a limit, a new connection evicts an existing connection. A busy connection that has nearly stalled is evicted first.
-Otherwise a waiting connection is chosen. It comes from the new connection's address if that address is at its limit, or
-else from the address with the most connections. Within that address, the oldest connection that never completed a head
-goes first, and then the longest idle. A client with thousands of half-open connections therefore loses only its own. If
-no connection can be evicted, the new one is refused.
+At a limit, a new connection evicts an existing one. If none can be evicted, the new connection is refused. A busy
+connection that has nearly stalled is evicted first. Otherwise a waiting connection is chosen in two steps:
+
+1. The address is that of the new connection, if that address is at its own limit. Otherwise it is the address with the
+most connections. So a client with thousands of half-open connections loses only its own.
+2. Within that address, the oldest connection that never completed a head goes first. Next are connections that have had
+their last response, and then the one that has been idle longest.
 
 While most connections are busy, a grace period protects connections that have only just begun to wait. Without it, a
 burst of connections would evict each other before any was answered. A connection that has had its last response gets no
@@ -17,7 +19,8 @@ addresses with many connections.
 A head must be complete within `head_seconds`, counted from the accept, or from its first byte on a reused connection.
 All unfinished heads together hold at most `head_bytes_total`. Beyond that, the oldest head's connection is closed.
 
-Invariant: the totals are sums over the permits that were granted and not yet released.
+Invariant: each admitted connection has a `Permit`. The limiter's counts of connections and bytes always equal the sums
+over the permits that are not yet released.
 """
 
 from __future__ import annotations

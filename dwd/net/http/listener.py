@@ -1,15 +1,14 @@
 """Accepts TCP connections and passes them through a limiter before allocating anything for them.
 
-asyncio accepts every connection and reports it only after the TLS handshake. This listener counts a connection as soon
-as it is accepted, so idle clients cannot exhaust the descriptors that storage needs.
+asyncio's own server accepts every connection, and reports it only after the TLS handshake. This listener counts a
+connection as soon as it is accepted. So idle clients cannot use up the file descriptors that storage needs.
 
-A rejected client gets an error response. With TLS that needs a handshake, so only a few are answered at a time while
-the others wait in the backlog. Excess connections from an address at its own limit are closed without a response,
-because they would block the backlog for everyone else. During a flood, connections whose handshakes the CPU cannot
-compute in time are closed in the same way.
+A rejected client gets an error response. With TLS that needs a handshake, so only a few are answered at a time, while
+the rest wait in the accept backlog. Clients that exceed only their address's limit are closed unanswered instead of
+waiting, or they would block the backlog for everyone. So are clients in a flood that the CPU cannot answer in time.
 
-When descriptors run out, a reserved descriptor is used to reject the connection. Otherwise the connection would stay in
-the backlog and keep waking the loop.
+When descriptors run out, a reserved descriptor is used to accept and reject the connection. Otherwise the connection
+would stay in the backlog and keep waking the event loop.
 """
 
 from __future__ import annotations

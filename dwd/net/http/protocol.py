@@ -1,11 +1,14 @@
-"""Extends aiohttp's HTTP protocol to report each connection's state and buffered bytes to the limiter.
+"""Extends aiohttp's HTTP protocol to report each connection's state and buffered bytes to the connection limiter.
 
-Hazard: aiohttp has no hook for incomplete headers, so they are detected between calls into its parser. Its
-parser limits lines and their number, but not their total size, and would queue 32 pipelined requests. It also keeps
-each response until the next request, so a client that lists a bucket and goes idle would hold megabytes.
+Hazard: aiohttp alone does not bound a connection's memory, so this module fills three gaps.
+* Its parser limits the length and number of header lines, but not their total size. It has no hook for incomplete
+  headers, so their bytes are counted between calls into the parser.
+* It would queue up to 32 pipelined requests.
+* It keeps each response until the next request. A client that lists a bucket and goes idle would hold megabytes.
 
-Hazard: six private members of `RequestHandler` are used here, and nowhere else. pyproject.toml caps aiohttp for them.
-* `_handle_request` is the only call that spans a request, whether it is answered, fails or is cancelled.
+Hazard: this module, and no other, uses six private members of aiohttp's `RequestHandler`. A new aiohttp release may
+change them, so pyproject.toml sets an upper bound on its version.
+* `_handle_request` is the only call that spans a request, whether it is answered, fails or is canceled.
 * `_messages`, `_max_msg_queue_size` and `_msg_queue_resume_size` are the queue of pipelined requests.
 * `_close` and `_force_close` make aiohttp discard incoming bytes.
 """

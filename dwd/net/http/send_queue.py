@@ -1,9 +1,9 @@
-"""Watches the kernel's send queue, so that waiting for a slow client buffers no data in this process.
+"""Waits for room in a socket's kernel send queue, so that no data for a slow client is buffered in this process.
 
-A transport reports only on bytes that it holds, and the event loop lets nobody else watch a transport's socket.
-So these sockets are watched by a second epoll instance.
+An asyncio transport signals backpressure only after it has buffered bytes itself. The event loop also forbids other
+code to watch a socket that a transport owns. So this module watches such sockets with a second epoll instance.
 
-Hazard: a closed socket of uvloop raises ValueError instead of OSError.
+Hazard: with uvloop, using a closed socket raises ValueError instead of OSError, so both must be caught.
 """
 
 from __future__ import annotations
@@ -28,11 +28,11 @@ Without this threshold, the kernel would queue megabytes per download.
 """
 WAKES_MAX = 32
 WAKE_SECONDS = 0.005
-"""The amount of event loop time for which one additional waiting download is woken.
+"""Sets how many waiting downloads are woken in each event loop iteration.
 
-Each loop iteration wakes one download, plus one for every WAKE_SECONDS that the previous iteration took. Small requests
-can thus run between the downloads' writes, and a busy loop does not starve the downloads. Refilling one socket must
-take far less than this interval, or each iteration would make the next one longer.
+Each iteration wakes one download, plus one for every WAKE_SECONDS that the previous iteration took. Small requests can
+thus run between the downloads' writes, and a busy loop does not starve the downloads. Refilling one socket must take
+far less than this interval, or each iteration would make the next one longer.
 """
 _SIOCOUTQNSD = 0x894B
 

@@ -125,7 +125,7 @@ def begin_delete_bucket(control: Control, command: BeginDeleteBucket, at: At) ->
     """Marks a bucket as being deleted, and gives it a new epoch.
 
     Every write carries the bucket epoch that its sender read, so shards can reject writes from before the deletion
-    began. Shards also ignore an UnsealBucket with an older epoch. So a delayed one, from an earlier deletion that was
+    began. Shards also reject an UnsealBucket with an older epoch. So a delayed one, from an earlier deletion that was
     canceled, cannot reopen the bucket.
     """
     if command.epoch:

@@ -2,14 +2,18 @@
 
     QUEUED ──lease──► RUNNING ──finish──► DONE | FAILED
       ▲ ▲               │ │
-      │ └───give back───┘ └──pause──► PAUSED ──resume──► QUEUED
+      │ └────release────┘ └──pause──► PAUSED ──resume──► QUEUED
       └─ any live state ──cancel──► CANCELLING ──finish──► CANCELLED | FAILED
 
+The node that holds a job's lease is its runner. Its commands carry the lease's epoch as a fencing token.
+
 Invariants:
-* one runner at a time: each lease, pause and cancel raises the epoch, and a mutation under another epoch is refused;
+* a job has one runner at a time. Each lease, pause and cancellation raises the job's epoch, and commands with another
+  epoch are refused;
 * an expired lease stays valid until another node takes it, so its holder may still report;
-* the lease of a node that is DOWN, or removed, may be taken before it expires: fences make that safe;
-* a job that is over never changes again.
+* the lease of a node that is DOWN or removed may be taken before it expires. That is safe because the former runner's
+  epoch is then refused;
+* a finished job never changes again.
 """
 
 from __future__ import annotations

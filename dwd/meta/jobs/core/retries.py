@@ -2,8 +2,9 @@
 
 A job waits indefinitely for an outage to end, but retries the failure of a single item only for a limited time.
 
-The time spent retrying is stored at the end of the job's `blocker`, the text that says why the job is waiting. The next
-runner therefore continues the count, time without a runner is excluded, and pausing the job resets the count.
+The time spent retrying is stored at the end of the job's `blocker`, the text that says why the job is waiting. So a
+node that takes the job over continues from the stored time, and time without a runner does not count. Pausing the job
+resets the time.
 """
 
 from __future__ import annotations

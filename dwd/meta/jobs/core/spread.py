@@ -1,8 +1,8 @@
 """Spreads jobs over nodes. Every node computes the same ranking of nodes for each job.
 
-The first node requests the lease immediately, the second a turn later, and so on. Nodes therefore rarely compete, and
-need no coordinator. The lease command makes the actual decision; the ranking only avoids refusals and balances the
-load.
+The first node requests the job's lease immediately, the second after one turn (TURN_SECONDS), and so on. Nodes
+therefore rarely compete, and need no coordinator. The control group still decides who gets the lease. The ranking only
+avoids refused requests and balances the load.
 """
 
 from __future__ import annotations

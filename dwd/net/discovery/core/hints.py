@@ -1,13 +1,16 @@
-"""Chooses between a node's committed and announced addresses, and selects the addresses to probe.
+"""Chooses which address to use for each node, and selects the addresses to probe.
 
-A *hint* is an address that a node announces under its own certificate. It applies at once; the higher incarnation
-wins. A *lead* is an address reported by a third party. It is only probed, and becomes a hint if the node answers.
-So a malicious member can falsify only its own address.
+A node's *committed* address is the one that the control group stores. A *hint* is an address that a node announces
+under its own certificate, and it overrides the committed address at once. Of two hints, the one with the higher version
+number (incarnation) wins.
+
+A *lead* is an address reported by a third party. It is only probed, and becomes a hint if the node answers there. So a
+malicious member can falsify only its own address.
 
 Invariants:
-* at most one hint and LEADS_MAX leads per known node, none of unknown nodes, none of this node;
-* a node's incarnation here never falls while its hint is kept;
-* once the control group has committed a hint, any address that it commits later replaces the hint.
+* each other known node has at most one hint and LEADS_MAX leads. Unknown nodes and this node have none;
+* a stored hint is never replaced by one with a lower incarnation;
+* once the control group has committed a hint's address, any other address that it commits later replaces the hint.
 """
 
 from __future__ import annotations

@@ -1,10 +1,12 @@
-"""Merges another region's state of one object version (a slot) with the local state. Each state is a CRDT register.
+"""Merges another region's state of one object version with the local state. Each state is a CRDT register.
+
+A slot (`Slot`) identifies the version, by its key and version ID.
 
 Invariants:
 * the result depends only on the two registers, so merges may be repeated and reordered;
-* data that loses against a concurrent write becomes a conflict record. The record has its own slot, and replicates to
-  all regions like any other;
-* only a write that has seen a lock can override it.
+* data that loses against a concurrent write is kept as a hidden version, a conflict record. The record has its own
+  slot, and replicates to all regions like any other version;
+* a remote write can replace a locked version only if the writing region knew of the lock.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""The queries about replicated buckets. Each is sent to one shard, whose version must support replication."""
+"""The shard queries about buckets that are replicated between regions.
+
+Each query is sent to one shard, whose active version must support replication.
+"""
 
 from __future__ import annotations
 

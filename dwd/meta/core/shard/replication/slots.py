@@ -1,7 +1,8 @@
 """Inserts, replaces and removes single object versions when changes from other regions are merged.
 
-A `Slot` identifies the version, which need not be its key's latest. This module creates no replication entries. The
-invariants of `dwd.meta.core.shard.versions` hold again after `sync_current_row`.
+A `Slot` identifies the version, which need not be its key's latest. The caller must update the version's replication
+entry itself. After an insert or removal, the table `objects` may not show the key's latest version until
+`versions.sync_current_row` has run.
 
 The losing versions of conflicts are in the table `displaced`. They do not count as bucket usage, and clients cannot
 address them.

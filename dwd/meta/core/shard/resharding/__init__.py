@@ -1,1 +1,1 @@
-"""The state machine's part in splitting and merging shards (docs/design/shards.md)."""
+"""The commands, queries and database changes that split and merge shards (docs/design/shards.md)."""

@@ -4,8 +4,10 @@ The left parent's database is `main`, and the right parent's is `other`. Every c
 version's data is kept, because it counts as a reference to that data. A merged hold gets the sum of both parents' size
 limits, because it retains the changes of both.
 
-Hazard: a merged hold starts at the later of its two parents' start times (`since`). So no shard may trim its changelog
-beyond the time up to which all shards have been backed up.
+Hazard: a merged hold offers only the changes after the later of its two parents' start times (`since`). Trimming a
+changelog advances that time. If one parent was trimmed past the point up to which the other was backed up, the other's
+changes in between become unreadable. So no shard may trim its changelog beyond the time up to which all shards have
+been backed up.
 """
 
 from __future__ import annotations

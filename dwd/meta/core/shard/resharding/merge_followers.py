@@ -1,7 +1,10 @@
 """Merges two shards' replication cursors, webhook cursors and federation config state into the child shard.
 
-A reader has a cursor in each parent, and resumes from the older one. So it may get a change twice, but never misses it.
-The left parent is `main`, the right one `other`. This step runs before the objects and replication entries are merged.
+A reader of changes, such as another region, has a cursor in each parent shard. In the child it resumes from the older
+of the two. So it may get a change twice, but never misses one.
+
+The left parent's database is `main`, and the right parent's is `other`. This step runs before the objects and
+replication entries are merged.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Joins the outboxes of two shards. The left parent is `main`, the right one `other`."""
+"""Merges the notification outboxes of two shards into the child shard.
+
+The left parent's database is `main`, and the right parent's is `other`.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,9 @@
-"""Turns a copy of a closed shard into one of its two children. `trim` later removes the sibling's rows.
+"""Turns a copy of a closed shard into one of the two children of a split.
 
-Invariant: every replica gets the same result. The only full scan recounts the bucket that contains the split point.
+The rows of the other child (the sibling) stay at first, and the module `trim` deletes them later. The only full scan
+here recounts the usage of the bucket that contains the split point.
+
+Invariant: every replica gets the same result.
 """
 
 from __future__ import annotations
@@ -29,8 +32,9 @@ _BY_BUCKET = {"shares": "own != 0", "feeds": "TRUE", "cursors": "TRUE"}
 Each table maps to an extra SQL condition that a row must meet to be deleted. Both children keep the rows of the bucket
 that contains the split point, and resume from them.
 
-If a bucket's replication state is partly deleted, its `shares` row stays until that deletion ends. The reason is that
-its Merkle leaves no longer match the entries that the trim subtracts from them.
+A `shares` row with `own` = 0 belongs to a bucket whose replication state is partly deleted. That row stays until the
+deletion ends. The bucket's Merkle leaves no longer match its entries, so the trim could not correctly subtract the
+entries from them.
 """
 
 

@@ -1,10 +1,10 @@
-"""Applies TrimShard, by which the child of a split deletes its sibling's rows in batches.
+"""Applies TrimShard, by which the child of a split deletes the rows of the other child (its sibling) in batches.
 
 The deleted objects still exist in the sibling, and may reference blocks that this shard owns. Each such block first
-gets a reference on the sibling's behalf (a claim), so a trim never frees a block. Object, byte and upload counts were
-corrected at the split, and do not change.
+gets a reference on the sibling's behalf (a claim), so a trim never frees a block. A trim does not change the object,
+byte and upload counts, because the split has already corrected them.
 
-Invariant: once a table is trimmed, no other command adds a row outside the bounds to it.
+Invariant: once a table is trimmed, no other command adds a row to it that lies outside the shard's key range.
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
-"""Carries out the commands of a restore.
+"""Applies the commands that restore object versions from a backup.
 
 Invariants:
 * a version that anyone else wrote, edited or deleted since the restore began tracking changes is left alone;
-* a versioned bucket never loses a version, so no lock is ever broken;
-* a repair leaves id, time, ETag, headers and lock as they are;
-* rows change through the functions that other writes use, so regions and backups learn of them.
+* in a versioned bucket a restore removes no version, so it never violates an object lock;
+* a repair (`VersionPlacement.repairs`) replaces only a version's data. Its ID, time, ETag, headers and lock stay;
+* rows are changed through the same functions as for other writes, so other regions and backups learn of the changes.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The commands and the query for restoring versions from a backup.
 
-A restore job first opens a change tracker (OpenVigil), which records what clients change meanwhile. After that, all but
-CloseVigil and InspectVersions need the tracker.
+A restore job first sends OpenVigil. That opens a change tracker ("vigil" on the wire), which records what clients
+change during the restore. StageSaved and PlaceVersions fail unless the job's tracker is open.
 """
 
 from __future__ import annotations

@@ -1,9 +1,10 @@
-"""Remembers which versions clients changed while a restore runs, so that it neither overwrites nor revives them.
+"""Records which versions clients change during a restore, so that the restore neither overwrites nor revives them.
 
     vigils    job | bucket, prefix, since (a log index)
     touches   job, bucket, key, name
 
-It needs shard version 13. Tables and commands call a change tracker by its released name, "vigil".
+`vigils` has one row for each change tracker, which tables and commands call a "vigil". `touches` has one row for each
+changed version, whose version ID is `name`. Both tables exist from shard version 13 on.
 """
 
 from __future__ import annotations

@@ -1,1 +1,4 @@
-"""Makes a shard a Paxos acceptor for the keys of strong buckets. `dwd.regions.strong` is the proposer."""
+"""Makes a shard a Paxos acceptor for the keys of strong buckets, which are linearizable across regions.
+
+`dwd.regions.strong` is the proposer.
+"""

@@ -1,6 +1,7 @@
 """Stores a shard's copy of the configs of strong (linearizable) buckets.
 
-Config changes go through the shard's Raft log. So they are ordered with writes and votes, even if a node lags.
+Config changes go through the shard's own Raft log, in order with its writes and Paxos votes. So all replicas check a
+write against the same config, even if a node's copy of the control group lags.
 """
 
 from __future__ import annotations

@@ -3,9 +3,10 @@
 The regions use Paxos to decide whether each draft is committed.
 
 Invariants:
-* a draft has no replication entry, so no feed carries it, and no client can address it;
+* a draft has no replication entry, so ordinary replication never sends it. No client can address it either;
 * only `publish_value` turns a draft into an object, and only for a chosen Paxos value;
-* a proposed draft is deleted only once a chosen Paxos value has decided it, or its bucket's voting epoch has ended.
+* a proposed draft is deleted only once a chosen Paxos value has decided it, or the bucket config under which it was
+  proposed has ended.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """Implements the Paxos acceptor for each key of a strongly consistent bucket.
 
 Invariants:
-* a ballot is promised once. So no two proposers get a majority for the same one, even if both pick that number;
-* an accepted ballot stays in the table `news` for each data region, until that region applies it or a later one.
+* an acceptor promises each ballot only once. So two proposers that pick the same ballot cannot both get a majority;
+* accepting a ballot adds a notice to the table `news` for each region that stores the bucket's data. The notice stays
+  until that region has applied this ballot or a later one.
 """
 
 from __future__ import annotations
