@@ -302,7 +302,7 @@ class JobRunner:
         await self._finish_job(job, final_state, failure)
 
     async def _decline_if_unfit(self, job: LeasedJob) -> bool:
-        """Returns True if this node cannot run the job, but only once, so that a job that no node can run fails."""
+        """Returns whether this node declines the job. It does so only once, so a job that no node can run fails."""
         if self.is_unfit is None or job.id in self._declined:
             return False
         with contextlib.suppress(DwError):  # the step meets that error too
