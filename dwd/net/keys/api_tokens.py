@@ -1,9 +1,9 @@
-"""Generates and verifies bearer tokens for the REST API.
+"""Generates and verifies bearer tokens for the REST API. A token has this form:
 
     dwt_<id, 16 of a-z2-7>_<secret, 43 of A-Za-z0-9>
 
-The ID is public. Only a digest of the full token is stored. The secret has 256 bits, so that the digest needs
-no salt and no slow hash. Scanners for leaked secrets recognize the token by its prefix.
+The ID is public. Only a digest of the full token is stored. The secret has 256 random bits and cannot be guessed, so
+the digest needs no salt and no slow hash. Scanners for leaked secrets recognize the token by its prefix.
 """
 
 from __future__ import annotations

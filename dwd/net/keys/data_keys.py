@@ -1,18 +1,22 @@
 """Implements the key hierarchy below the cluster keyring: bucket, named, customer, data and stream keys.
 
-    cluster keyring > bucket key > inline bytes
-    cluster keyring > bucket key > blocks in remote tiers, each under a key of its own
-    cluster keyring > bucket key, or named key; or a customer's key, never stored
-                      > data key of an object > stream key of the object, or of each of its parts
+* The cluster keyring encrypts bucket keys (SSE-S3) and named keys (SSE-KMS). A customer's key (SSE-C) is never stored.
+* Each encrypted object or upload has a data key of 32 random bytes. A bucket key, a named key or a customer's key wraps
+  (encrypts) it.
+* The object's data is encrypted with a stream key, which is HMAC-SHA256(data key, label || salt). Each part of a
+  multipart upload has 16 random bytes of salt. An object that is put whole has no salt.
+* A bucket key also encrypts inline data, which is the data of small objects that is stored in the metadata. Each block
+  in a remote tier is encrypted with its own key, derived from the bucket key.
+
+An object's metadata stores the wrapped data key in an envelope. A box is a ciphertext that `Keyring` produces.
 
     envelope: [1 format = 1][1 scheme][1 packing of inline bytes][1 length][name of the named key][box of the data key]
 
-A box is a Keyring ciphertext. A data key is 32 random bytes drawn for one object or upload; its box is bound to the
-bucket and key that own it, so a copy inside the bucket rewraps it and shares the blocks. The stream key is
-HMAC-SHA256(data key, label || salt), with 16 random bytes of salt for each part and none for an object put whole.
+The box is bound to the object's bucket and name. A copy inside the bucket therefore wraps the same data key again for
+its new name, and can then share the source's blocks.
 
-Invariants: no key appears in a repr or an error. A bucket's key is destroyed with the bucket, or once
-continuous backups have archived the bucket's last changes.
+Invariants: no key appears in a repr or an error. A bucket's key is destroyed with the bucket. With continuous backups,
+it is destroyed only once they have archived the bucket's last changes.
 Source: RFC 2104, RFC 5869; the hierarchy is that of SSE-S3 with S3 bucket keys.
 """
 

@@ -1,17 +1,21 @@
 """Encrypts data at rest with the versioned keys of the cluster or of a bucket.
 
-The cluster keyring protects S3 secrets, the CA's key and bucket keys.
+The cluster keyring protects S3 secrets, the CA's key and bucket keys. A keyring is serialized as:
 
     keyring: [1 format = 1][4 active version][2 count] then count x [4 version][32 key]      big-endian
 
-A box (boxes.py) is AES-256-GCM ciphertext under the subkey HKDF-SHA256(key, salt, purpose). This makes the subkeys of
-different processes and uses independent. `context` (what the bytes are and where they belong) is authenticated, not
-stored: a box moved to another row cannot be decrypted.
+An encrypted value is called a box (see boxes.py). It is AES-256-GCM ciphertext under a subkey, which is
+HKDF-SHA256(key, salt, purpose). Different processes and purposes therefore have independent subkeys.
 
-Invariants: nonces are 96 random bits, and one subkey encrypts at most 2^30 boxes before the salt is redrawn, which
-keeps the chance of a repeated nonce under 2^-37 a subkey (NIST SP 800-38D, 8.3 allows 2^32 boxes). Salts are 128
-random bits, so the cluster key itself needs no bound in practice. Old versions stay in the ring to
-decrypt old boxes until no box uses them (dwd.meta.core.control.keys).
+The caller also passes a `context`, which says what the value is and where it is stored. The context is authenticated,
+but is not part of the box. A box that is moved to another database row therefore cannot be decrypted.
+
+Invariants:
+* Nonces are 96 random bits, and one subkey encrypts at most 2^30 boxes before a new salt is drawn. The chance that a
+  subkey repeats a nonce thus stays under 2^-37 (NIST SP 800-38D, 8.3 allows 2^32 boxes).
+* Salts are 128 random bits. In practice, the cluster key itself can therefore encrypt any number of boxes.
+* An old key version stays in the keyring until no box needs it for decryption (dwd.meta.core.control.keys).
+
 Source: NIST SP 800-38D; RFC 5869; the salted-subkey idea is that of XAES-256-GCM and of the AWS Encryption SDK.
 """
 

@@ -1,11 +1,10 @@
-"""Protects named encryption keys with the transit engine of Vault or OpenBao.
+"""Protects named encryption keys (SSE-KMS) with the transit engine of Vault or OpenBao.
 
-    The cluster keyring encrypts a `VaultKey` in JSON: Vault's credentials and Vault's ciphertext of the named key.
+For each such key, the cluster stores a `VaultKey`: the credentials for Vault, and the named key as Vault encrypted it.
+The `VaultKey` is serialized as JSON and encrypted with the cluster keyring. The cluster cannot decrypt the named key
+without Vault. A process caches the key for `cache_seconds` after Vault decrypts it.
 
-The cluster cannot decrypt such a key without Vault. A process caches it for `cache_seconds` after Vault decrypts it.
-
-Invariant: a key is used only if it matches the fingerprint that was taken when it was wrapped.
-
+Invariant: a key that Vault returns is used only if it matches the fingerprint taken before Vault encrypted it.
 Source: Vault's HTTP API, "Transit secrets engine", "AppRole auth method" and "Token auth method".
 """
 
@@ -47,7 +46,8 @@ LAG_SECONDS = (0.1, 0.4, 1.5)
 WANTED_SECONDS = 900.0
 """How long a key keeps being refreshed after a cache miss.
 
-Background work cannot wait for a key, and its retry may come after the cached key would have expired.
+Background work cannot wait for a key, so it fails on a miss and retries later. Without the refreshes, the fetched key
+might expire from the cache before that retry.
 """
 ANSWER_BYTES_MAX = 64 * KIB
 _REACH = EgressPolicy(networks=PRIVATE)

@@ -50,7 +50,10 @@ class AuditHook(Protocol):
 
 
 class Suspects:
-    """The addresses, networks, credentials and callers whose requests gateway workers must forward to the daemon."""
+    """The addresses, networks, credentials and callers that intrusion detection suspects.
+
+    Gateway workers must forward their requests to the daemon, which runs the checks.
+    """
 
     def __init__(self) -> None:
         self.names: frozenset[str] = frozenset()

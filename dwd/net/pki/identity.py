@@ -3,12 +3,15 @@
     identity.json   format, cluster id, node id, node name; written last: without it there is no identity
     authority.pem   the certificates of the cluster's authorities: normally one, and two during a CA rotation
     node.pem        the node's private key and certificate, in one file so that a renewal replaces both at once (0600)
-    sealing.key     X25519 private key, 64 hex digits; what the cluster sends this node is encrypted for it (0600)
+    sealing.key     X25519 private key, 64 hex digits; decrypts the secrets that the cluster sends this node (0600)
 
-Invariants: `load` returns only a usable identity: it is complete, private and of the expected cluster. Its
-certificate matches its key, names this node, is signed by a trusted CA, and is currently valid.
-Hazard: dwd 1.0 has no version check, but it rejects and prints any format other than 1. In a cluster too new for 1.0,
-the format is set to "2 (finalised at dwd 1.1)". Nothing else changes, and a supervisor accepts any series in that text.
+Invariants: `load` returns only a usable identity: it is complete, private and of the expected cluster. Its certificate
+matches its key, names this node, is signed by a trusted CA, and is currently valid.
+
+Hazard: dwd 1.0 does not check whether the cluster is too new for it. It does refuse any `format` in identity.json other
+than 1, and prints that value. Once the cluster is too new for 1.0, the format is therefore set to a text such as "2
+(finalised at dwd 1.1)". The rest of the file is unchanged. Later releases accept any release number in that text, so a
+supervisor that is older than its daemon can still load the identity.
 """
 
 from __future__ import annotations

@@ -6,9 +6,9 @@ An identity is one URI in the certificate (a SPIFFE id whose trust domain is the
     spiffe://<cluster id>/operator/<name>
     spiffe://<cluster id>/join/<token id>
 
-Source: the SPIFFE-ID standard (one URI a certificate, trust domain and path); RFC 5280 4.2.1.6.
-Hazard: TLS has already verified chain and dates when a peer's certificate arrives here. `check_validity` is for
-certificates read from disk, and for the moment a long-lived stream outlives its certificate.
+Source: the SPIFFE-ID standard (one URI per certificate, trust domain and path); RFC 5280 4.2.1.6.
+Hazard: parsing an identity verifies neither the certificate's chain nor its dates, because TLS has already done so for
+a peer. Call `check_validity` for a certificate that was read from disk, or that may have expired during a long stream.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Decides when to renew a certificate, and when to alert that renewal is failing.
 
-A node renews when a third of the lifetime remains. For a 90-day certificate, renewal starts with 30 days left, the
-warning at 21 and the urgent alert at 7. The thresholds scale down for shorter lifetimes.
+A node renews when a third of the lifetime remains. For a 90-day certificate, renewal starts with 30 days left. If
+renewal keeps failing, a warning is raised with 21 days left, and an urgent alert with 7. The thresholds scale down for
+shorter lifetimes.
 """
 
 from __future__ import annotations

@@ -92,7 +92,7 @@ class Channels:
         return self._get_or_open(node_server_name(node_id), self._directory.address(node_id), lane)
 
     def to_address(self, address: str) -> grpc.aio.Channel:
-        """The channel to whichever node of the cluster listens at `address`: for bootstrap."""
+        """Returns a channel to whichever node of the cluster listens at `address`. It is used for bootstrapping."""
         return self._get_or_open(NODE_DOMAIN, address, ChannelKind.URGENT, key=f"any@{address}")
 
     def suspect(self, node_id: NodeId, *, suddenly: bool = False) -> None:

@@ -1,8 +1,9 @@
 """Converts DwError to a gRPC status and back.
 
-The status is for generic gRPC tools. dwd's clients read the full error from the trailing metadata (`dwd.base.wire`). A
-broken connection or a timeout leaves no metadata. The error then depends on `sent`, which the caller sets if the
-request may have changed the peer's state.
+The status is for generic gRPC tools. dwd's clients read the full error from the trailing metadata (`dwd.base.wire`).
+
+A broken connection or a timeout leaves no metadata. The caller then says with the flag `sent` whether the request may
+have changed the peer's state. If it may have, the error is OutcomeUnknown.
 """
 
 from __future__ import annotations

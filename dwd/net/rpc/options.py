@@ -1,15 +1,18 @@
 """Defines the gRPC options of both clients and servers. They are in one module because they depend on each other.
 
-* A peer that stops answering (power loss, SIGSTOP, cut cable) is noticed within PING_MS + PING_TIMEOUT_MS, also on
-  idle connections; the server must allow pings that often. Seen with grpcio 1.85: keepalive_timeout_ms alone never
-  fires, a lost ping then counts only after ping_timeout_ms, a minute by default.
-* A node's server cannot tell a node from dwctl behind a slow link, so it uses `wide_area`. It ends a node's streams
-  when its own calls to that node fail (`Routes.on_unreachable`).
+* A peer that stops answering (power loss, SIGSTOP, cut cable) is noticed within PING_MS + PING_TIMEOUT_MS, even on an
+  idle connection. The server must allow pings that often.
+* ping_timeout_ms must be set too. In grpcio 1.85, keepalive_timeout_ms alone never fires. A lost ping is noticed only
+  after ping_timeout_ms, which is a minute by default.
+* A node's server uses the longer `wide_area` timeouts for all callers, because any caller may be dwctl behind a slow
+  link. The streams of an unreachable node still end early. The server ends them when calls to that node fail
+  (`Routes.on_unreachable`).
 * Messages are bounded by MESSAGE_BYTES_MAX both ways.
 * HTTP/2 frame sizes, windows and write buffers keep gRPC's defaults, because larger ones made no measurable difference.
-* The server closes connections past its limit as it accepts them, and those whose handshake takes longer than
-  HANDSHAKE_MS (gRPC: two minutes). It has no limit per address. A peer must present its certificate before it can send
-  anything, and calls are limited per peer (`dwd.net.rpc.live`).
+* The server closes a new connection at once if it is beyond the connection limit. It also closes one whose handshake
+  takes longer than HANDSHAKE_MS (gRPC's default is two minutes).
+* There is no connection limit per address. A peer must present its certificate before it can send anything, and calls
+  are limited per peer (`dwd.net.rpc.live`).
 * Connections never go through a proxy named in the environment, and never share a port with a second daemon.
 """
 

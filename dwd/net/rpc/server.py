@@ -122,7 +122,7 @@ class RpcServer:
         return port
 
     async def stop(self, grace_seconds: float = STOP_GRACE_SECONDS) -> None:
-        """Refuse new calls, end streams, give calls in progress `grace_seconds`. Safe to call twice."""
+        """Refuses new calls, ends streams, and gives running calls `grace_seconds` to finish. Safe to call twice."""
         if self._sweep is not None:
             self._sweep.cancel()
         if self._unwatch is not None:

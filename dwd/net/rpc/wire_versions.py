@@ -1,7 +1,8 @@
 """Checks that two nodes support a common wire protocol version.
 
-The caller states its range in the metadata, as `dwd-wire: LEAST-MOST` in decimal; a caller that states none is of
-version 1. Ranges without a common version are refused, and the error names both.
+The caller sends its range of versions in the gRPC metadata, as `dwd-wire: LEAST-MOST` in decimal. A caller that sends
+no range is assumed to support only version 1. If the two nodes have no version in common, the call is refused with an
+error that names both ranges.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Opens bulk sockets: fetches a ticket over gRPC, connects, and presents it. Falls back to gRPC if that fails."""
+"""Opens bulk sockets, which are dedicated TCP connections to other nodes for streams of data.
+
+The dialer fetches a single-use ticket from the node over gRPC, connects to the node's bulk port, and presents the
+ticket. If that fails, the stream runs over gRPC instead.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +33,7 @@ from dwd.runtime.tasks import Tasks
 CONNECT_SECONDS = 1.5
 """The timeout for connecting a bulk socket, and thus how long a firewall that drops packets can delay a stream.
 
-Writes abandon an unresponsive device after 2 s.
+It is below 2 s, the time after which a write abandons an unresponsive device.
 """
 RETRY_SECONDS_MIN = 30.0
 RETRY_SECONDS_MAX = 3_600.0

@@ -3,8 +3,9 @@
     caller    [length u32][ticket], in the clear; then the TLS handshake, unless the mode is `clear`
     server    a first message, which confirms that the ticket was valid
 
-The ticket comes before TLS so that the daemon can pass the connection to another process. It need not be secret: the
-caller must also present the very certificate with which it asked for the ticket.
+The ticket is a single-use token that the caller has fetched over gRPC. It is sent before TLS starts, so that the daemon
+can read it and still pass the connection to another process. The ticket need not be secret, because the caller must
+also present the same certificate with which it fetched the ticket.
 """
 
 from __future__ import annotations

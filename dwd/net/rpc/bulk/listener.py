@@ -1,7 +1,9 @@
-"""Serves bulk sockets: a gRPC method issues tickets, and a port accepts the connections that present them.
+"""Serves bulk sockets, which are dedicated TCP connections between nodes for streams of data.
 
-To limit abuse, the port closes every connection at once unless a ticket is outstanding, and handshakes are bounded in
-number and time. At worst an attacker makes a stream run over gRPC.
+A gRPC method issues single-use tickets, and a separate port accepts the connections that present them.
+
+To limit abuse, the port closes every connection at once while no ticket is waiting to be used. Handshakes are also
+limited in number and duration. At worst, an attacker can make a stream fall back to gRPC.
 """
 
 from __future__ import annotations

@@ -1,8 +1,10 @@
 """The client's state of a stream: queues requests, matches responses to them, and fails them if the stream breaks.
 
-Invariants: every accepted request completes once, by its response, its deadline, `give_up` or the end of the stream;
-requests in flight and the bytes reserved for their responses never exceed `window_bytes`, except for a single larger
-request; a cancelled request is not sent.
+Invariants:
+* Every accepted request completes exactly once: by its response, its deadline, `give_up` or the end of the stream.
+* Requests in flight and the bytes reserved for their responses never exceed `window_bytes`, except for a single larger
+  request.
+* A request that is canceled while it is queued is not sent.
 
 The stream ends with a protocol error if the peer answers a request that was never sent, or returns more bytes than
 requested. A late or duplicate response is dropped.

@@ -1,7 +1,9 @@
 """A bounded send queue for one peer, with a FIFO for each priority. The code calls a priority a purpose.
 
-Invariants: entries of one priority leave in order, and a message carries only one priority. A waiting priority is
-skipped at most `PASSED_OVER_MAX` times in a row, plus once for each other priority.
+Invariants:
+* Entries of one priority leave in order, and a message carries entries of only one priority.
+* No priority starves. A queue with entries is skipped for at most `PASSED_OVER_MAX` messages in a row, plus one message
+  for each other priority.
 """
 
 from __future__ import annotations

@@ -1,11 +1,13 @@
 """The server's state of a stream: decides which requests may start, and queues their responses.
 
-One window bounds the memory that a peer can occupy: unanswered requests, the bytes reserved for their responses, and
-unsent responses. While it is full, no request starts and nothing is read. So a peer that does not read its responses
-blocks only itself.
+A flow control window bounds the memory that a peer can occupy. It counts unanswered requests, the bytes reserved for
+their responses, and unsent responses. While the window is full, no request starts and nothing is read. So a peer that
+does not read its responses blocks only itself.
 
-Invariants: requests start in arrival order; at most `window_bytes` are held, except for a single larger request and for
-one message that is read before the window is seen to be full; each request is answered once, whatever its outcome.
+Invariants:
+* Requests start in arrival order, and each is answered once, whatever its outcome.
+* At most `window_bytes` are held, with two exceptions. A single request may be larger than the window. One message may
+  also be read before the server sees that the window is full.
 
 The stream ends with a protocol error if the peer reuses the correlation id of a running request.
 """
