@@ -1,4 +1,4 @@
-"""The block store of a node and all its background workers."""
+"""Builds a node's block store, and builds and starts all its background workers."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ _log = structlog.get_logger("dwd.node")
 
 @frozen
 class Background:
-    """Holds a node's workers. Call `start` once addresses are known. Code for release 1.2 omits `disks` and `copy`."""
+    """Holds a node's workers. Call `start` once addresses are known. Release 1.2's callers omit `disks` and `copy`."""
 
     node_context: NodeContext
     network: Network
@@ -182,7 +182,7 @@ class Background:
             )
 
     def start(self, addresses: NodeAddresses) -> None:
-        """Starts all workers. Those that need metadata wait for the control state, and leader-only ones may idle."""
+        """Starts all workers. Those that need metadata start once this node has the control group's state."""
         self.network.whereabouts.set_own_address(addresses.grpc)
         self._start_local_workers()
         self.storage.host.purges.shards = MetaBlockOwner(self.metadata.client, self.catalogue)

@@ -1,4 +1,4 @@
-"""Declares the storage system's own services, jobs and settings, in the way that a feature does."""
+"""Declares the storage system's own services, jobs and settings as a `Feature`, the type that plugins also use."""
 
 from dwd.api.admin.kinds.declaration import KINDS
 from dwd.api.admin.services import BUILT_IN_SERVICES

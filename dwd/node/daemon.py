@@ -1,10 +1,14 @@
 """Builds, starts and stops all components of a node, in dependency order.
 
-    files, devices, log -> raft host -> metadata -> block store -> objects -> S3 listener
-                     gRPC server (raft, metadata, fragments, admin), admin HTTP, background workers
+Each of these components depends on the ones before it:
 
-If a component fails to start, the components already started are stopped in reverse order. A fatal error, such as
-a failed fsync or a broken invariant, sets `failure` and requests a shutdown of the whole node.
+    files, devices, log -> raft host -> metadata -> block store -> objects -> S3 listener
+
+The daemon also runs the gRPC server (for Raft, metadata, fragments and the admin API), the admin HTTP listener and the
+background workers.
+
+If a component fails to start, the components already started are stopped in reverse order. A fatal error, such as a
+failed fsync or a broken invariant, sets `failure` and requests a shutdown of the whole node.
 """
 
 from __future__ import annotations

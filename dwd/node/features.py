@@ -1,4 +1,4 @@
-"""The features of a node. They start in this order, and their checks see each request in this order."""
+"""Lists the features (plugins) of a node. They start in this order, and their request checks run in this order."""
 
 from dwd.api.plugins.registry import register
 from dwd.features.alerting.feature import FEATURE as ALERTING

@@ -1,4 +1,7 @@
-"""Provides the tables that were constants in release 1.1, and that features now fill. See `dwd.base.former_paths`."""
+"""Keeps constants of release 1.1 importable, such as the tables of settings, alert rules and admin methods.
+
+Their values are now collected from the features' declarations. See `dwd.base.former_paths`.
+"""
 
 from __future__ import annotations
 

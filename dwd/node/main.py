@@ -1,6 +1,7 @@
-"""Runs one daemon from settings to exit code: loop, signals, start, wait, stop.
+"""Runs the daemon: creates the event loop, handles signals, starts the node, stops it, and returns the exit code.
 
-Importing this module imports all that a start needs. `dwd run --standby` relies on that.
+Importing this module imports all the code that a start needs. `dwd run --standby` relies on that to load its code while
+the previous daemon still runs.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Sets up a node's links to other regions, and the workers and handlers that use them.
 
-Nothing runs outside a federation. The workers start when the control group gets its first federation configuration.
+A federation is a set of clusters, called regions, that replicate to each other. Nothing here runs until this cluster
+joins one. The workers start when the control group gets its first federation configuration.
 """
 
 from __future__ import annotations

@@ -1,9 +1,11 @@
 """Makes a new daemon wait, with its code and settings loaded, until the previous daemon has stopped.
 
-Standard input is a socket to the supervisor. The daemon sends one byte, and goes on when it gets one back.
-Supervisors of earlier releases rely on that, and on the option `dwd run --standby`.
+Standard input is a socket to the supervisor. The daemon sends one byte when it has loaded, and starts when it gets one
+byte back. Supervisors of earlier releases rely on this protocol and on the option `dwd run --standby`, so neither may
+change.
 
-Hazard: release 1.0 lacks the option, so its Python runs this file as a script. Import only what 1.0 has.
+Hazard: release 1.0 has no `--standby` option. To put a 1.0 daemon on standby, the supervisor runs this file as a script
+with the Python of release 1.0. This file may therefore import only what exists in 1.0.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""Detects the steady state, in which nothing is broken or in progress.
+"""Detects the steady state, in which nothing in the cluster is broken or in progress.
 
-Outside that state, timeouts are running, so every worker must keep polling.
+In that state, background workers can sleep until something changes. In any other state they must keep polling, because
+a timeout can expire without any change that would wake them.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Decides which of this node's disks rejoin the cluster, and which missing devices are replaced.
 
 Invariant: a missing device is replaced only in two cases. Either an operator has retired it, or all its data can be
-rebuilt from devices that have just responded. The control group's device states are not enough, because other nodes may
-also have started without their disks and not reported it yet.
+rebuilt from devices that have just responded. It is not enough that the control group lists those devices as healthy.
+Their nodes may also have started without their disks, and not reported that yet.
 """
 
 from __future__ import annotations

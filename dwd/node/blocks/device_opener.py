@@ -1,4 +1,4 @@
-"""Opens whichever device a directory contains. A device is known by its marker, not by its path.
+"""Opens whichever device a directory contains. A device is identified by a marker file in it, not by its path.
 
 Invariants:
 * A directory that has held a device is formatted only with the permission of `dwd.node.blocks.device_membership`.
@@ -154,7 +154,7 @@ class DeviceOpener:
                 slot.content = Content.UNKNOWN
 
     async def renew_token(self, slot: DeviceDir) -> None:
-        """Marks the directory as the newest copy of its device.
+        """Writes a new start token (`dwd.node.data_dir.starts`), which marks the directory as its device's newest copy.
 
         If the disk is too full to write the token, the device serves without it.
         """

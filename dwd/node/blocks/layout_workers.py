@@ -1,13 +1,16 @@
 """Workers that create a new layout when the set of devices changes, and retire old layouts.
 
-Devices that are merely down stay in a layout: their writes are handed off to other devices. Several changes
-within a short time make one layout. If `layout.automatic` is off, the new layout is only staged.
+A layout maps blocks to devices. Devices that are merely down stay in it, and their writes go to other devices
+meanwhile. Several changes within a short time result in one new layout. If `layout.automatic` is off, the new layout is
+only staged, and an operator must apply it.
 
-A layout is retired in this order, so that no row ever refers to an unknown layout:
-1. its successor has been active for a while, so writes that used the old layout have finished or failed;
-2. every shard is fenced, so no row can start to reference the layout;
-3. every shard then confirms that no block row references it, whether live or awaiting collection;
-4. the control group marks it retired, and the devices fence it too (`dwd.blocks.devices.fence`).
+Each block's metadata names the layout under which it was written. A layout is retired in these steps, so that no block
+ever names an unknown layout:
+
+1. The next layout has been active for a while, so writes that used the old layout have finished or failed.
+2. Every shard is fenced: it rejects new references to the old layout.
+3. Every shard then confirms that no block references the layout, including blocks that await garbage collection.
+4. The control group marks the layout as retired. Devices then reject writes that use it (`dwd.blocks.devices.fence`).
 """
 
 from __future__ import annotations
@@ -196,7 +199,7 @@ class RetireWorker:
 
 
 class FenceWorker:
-    """The worker on every node that fences retired layouts on the local devices."""
+    """The worker on every node that makes the local devices reject writes that use a retired layout."""
 
     name = "blocks.fence"
     idle_seconds = 10.0

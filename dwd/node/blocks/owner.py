@@ -1,6 +1,7 @@
 """Tells the orphan sweep whether a block still exists, by looking it up in its shard.
 
-The sweep deletes a fragment only after two lookups have failed to find its block.
+The orphan sweep deletes fragments that no metadata refers to. It deletes a fragment only after two lookups have failed
+to find its block.
 """
 
 from __future__ import annotations

@@ -1,12 +1,14 @@
-"""Divides the process's file descriptors. The store gets all that it may need, and connections get the rest.
+"""Divides the process's file descriptors. Storage gets all that it may need, and connections get the rest.
 
-    store   databases (3 per writer, 2 per reader), open volumes, the log, channels and bulk sockets, and a reserve
-    s3, admin, grpc, sql   connections: the configured limits, scaled down together if descriptors are short
+* Storage needs descriptors for databases (3 per writer, 2 per reader), open volumes, the Raft log, gRPC channels and
+  bulk sockets. It also keeps a reserve.
+* The S3, admin, gRPC and SQL listeners get their configured connection limits. If there are too few descriptors, all
+  these limits shrink by the same factor.
+* A connection limit that is not configured starts from a base value, and grows as far as the remaining descriptors
+  allow.
 
-Limits that are not configured start from a base value, and grow into the descriptors that remain.
-
-Invariant: connections never use descriptors that the store may need, unless the limit is so low that they would get
-almost none. `short` reports that case.
+Invariant: connections never use descriptors that storage may need. The exception is a descriptor limit so low that
+connections would get almost none. `FdBudget.is_too_low` is then true.
 """
 
 from __future__ import annotations

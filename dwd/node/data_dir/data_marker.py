@@ -1,9 +1,10 @@
-"""Reads and writes node.json, which records a data directory's owner and active version.
+"""Reads and writes node.json, which records a data directory's cluster, node and active cluster version.
 
     {"format": 1, "cluster_id": ..., "node_id": ..., "version": 17, "series": "1.0"}
 
-This file is read before any other is opened. dwd 1.0 ignores `version`, but rejects and prints any `format` except 1.
-Newer data therefore has a format like "2 (finalised at dwd 1.1)", so that the error of dwd 1.0 explains the cause.
+This file is read before any other is opened, so that a binary can refuse data that is too new for it. dwd 1.0 ignores
+`version`, but it refuses any `format` except 1 and prints that value. Newer data therefore has a format like "2
+(finalised at dwd 1.1)", so that the error of dwd 1.0 explains the cause.
 """
 
 from __future__ import annotations

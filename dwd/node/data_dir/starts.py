@@ -1,15 +1,16 @@
 """Detects that a directory is an older copy of the one this node last used, as after a restore or rollback.
 
-Each start writes a new token into the directory and records the expected token in the identity directory. An
-older copy holds an older token. An old Raft log may lack entries and votes that this node acknowledged, so it is
-treated like a truncated log (dwd.raft.core.unverified_tail). An old device may lack fragments, so its fragments are
-recounted.
+Each start writes a new token into the directory, and records the expected token in the identity directory. An older
+copy holds an older token.
 
     identity_dir/starts.json   {directory: [tokens that count as current]}; two while one replaces the other
     DIRECTORY/started          the token
 
-Hazard: a rollback to a moment *after* the node's last start is not detected, because the token is the same. If you roll
-back the disk of a stopped node, empty it too.
+An old Raft log may lack entries and votes that this node acknowledged, so it is treated like a truncated log
+(dwd.raft.core.unverified_tail). An old device may lack fragments, so the cluster checks which ones it still has.
+
+Hazard: a rollback to a moment *after* the node's last start is not detected, because the token is the same. So if you
+roll back the disk of a stopped node, also empty the directory before you start the node.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Implements the `DeviceHost` interface for devices that each run in their own process.
 
-The daemon still schedules their background work, one step at a time. So `dwctl worker` shows, paces and pauses it.
+The devices' background work runs in their processes, but the daemon triggers each step of it. `dwctl worker` can
+therefore show, throttle and pause that work like any of the daemon's own.
 """
 
 from __future__ import annotations

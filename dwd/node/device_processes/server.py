@@ -171,7 +171,7 @@ class ShardServer:
         return b"" if layout is None else encode_layout(layout)
 
     async def rows(self, blocks: Sequence[tuple[BlockId, Owner]]) -> list[BlockId]:
-        """Returns the given blocks that still have a row. Raises Unavailable while the node is starting."""
+        """Returns the given blocks that still exist in the metadata. Raises Unavailable while the node is starting."""
         if self._purges.shards is None:
             raise Unavailable("blocks.starting", "this node is still starting")
         existing = await self._purges.shards.rows(blocks, deadline=self._clock.monotonic() + CALL_SECONDS)

@@ -1,10 +1,13 @@
-"""Shared-memory counters with which the daemon signals changes in the control group to its workers.
+"""Shared-memory counters with which the daemon signals changes in the control group to its gateway workers.
 
-    [number of the live control database u64] then for each `Part` [change count u64], then
-    [generation of the list of suspected callers u64], in native byte order
+The memory holds these u64 values, in native byte order:
 
-Invariant: a change is counted here before its command is answered. So every worker rejects a key that was revoked
-through this node from the next request on, without waiting for a message.
+    [generation number of the control group's current database]
+    [number of changes] for each `Part` of the control state
+    [generation number of the list of callers that intrusion detection suspects]
+
+Invariant: the daemon counts a change here before it answers the command that made the change. Workers read the counters
+for each request. So once a key is revoked through this node, every worker rejects it, without waiting for a message.
 """
 
 from __future__ import annotations

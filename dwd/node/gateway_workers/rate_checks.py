@@ -1,9 +1,12 @@
-"""Checks a worker's requests against the node's rate limit, with one call for all that arrive together.
+"""Checks a gateway worker's requests against the node's rate limit, which the daemon enforces.
+
+Requests that arrive together are checked in one call to the daemon:
 
     request    {caller: requests}, in JSON
     answer     {caller: [requests admitted, the error for the others in hex]}, only for callers at their limit
 
-Invariant: the daemon holds all tokens, so the limit is exact with any number of workers.
+Invariant: only the daemon has token buckets, and workers keep no allowance of their own. The limit is therefore exact
+with any number of workers.
 """
 
 from __future__ import annotations

@@ -1,9 +1,11 @@
-"""Reports a worker's requests to its daemon, so that only the daemon needs checks and observers.
+"""Reports a gateway worker's requests to its daemon, so that only the daemon needs middleware checks and observers.
 
-Requests for objects are summed by caller, bucket, action and outcome. Refusals stay separate, for the audit log.
+Requests for objects are summed by caller, bucket, action and outcome. Refused requests are reported one by one, because
+the audit log records each of them.
 
-Invariant: the daemon sees the reads and writes of a tracked object in their order. Reading and then overwriting is a
-sign of ransomware, but writing and then verifying is not.
+Invariant: ransomware detection tracks a sample of the objects, and the daemon sees their reads and writes in the
+original order. The order matters: a read and then an overwrite is a sign of ransomware, but a write and then a read is
+not.
 """
 
 from __future__ import annotations
@@ -22,7 +24,7 @@ from dwd.runtime.observability.metrics import Audience, counter
 
 WAITING_MAX = 50_000
 BATCH_MAX = 500
-"""The most entries in one batch. As for WAITING_MAX, an entry is a record or an object tracked for ransomware."""
+"""The most entries in one batch. Each request record and each object tracked for ransomware counts as one entry."""
 FOLLOWED_MAX = 100
 """The most objects that one aggregate record tracks. Further requests start a new record."""
 SAMPLE_EVERY = 4

@@ -1,13 +1,16 @@
 """The jobs "authority.rotate" and "authority.drop", which replace the cluster's CA and remove the old one.
 
-    make a new authority      stores its encrypted key in the control group; nodes trust it once they see it
-    have all nodes trust it   waits even for nodes that are down, which would otherwise be locked out
-    give operators time       dwctl updates its trusted CAs whenever it contacts the cluster
-    sign with it              activates the new CA with one command, which lists the nodes known to trust it
-    renew all nodes           each node issues itself a certificate from the new CA, without downtime
+A rotation has these steps:
 
-The old CA stays trusted for existing operators and tokens until it is dropped. A crash at any point is safe:
-each step resumes from the state of the control group and the nodes.
+1. It creates a new CA, and stores its encrypted key in the control group. Each node trusts the CA once it sees it
+there.
+2. It waits until all nodes trust the new CA. This includes nodes that are down, which would otherwise be locked out.
+3. It gives operators time to fetch the new CA. dwctl updates its trusted CAs whenever it contacts the cluster.
+4. It makes the new CA the signing one. One command does this, and lists the nodes known to trust the CA.
+5. It waits until each node has issued itself a certificate from the new CA. This causes no downtime.
+
+The old CA stays trusted for existing operators and tokens until it is dropped. A crash at any point is safe: each step
+resumes from the state of the control group and the nodes.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
-"""Holds the running node's current certificate and trusted authorities.
+"""Holds the running node's current certificate and trusted CAs.
 
 They are replaced without downtime: new connections use the newest, and calls on old connections finish normally
-(`Channels.renew`, `RpcServer.renew`). `dwd.node.identity.renewal` decides when.
+(`Channels.renew`, `RpcServer.renew`). `dwd.node.identity.renewal` decides when to replace them.
 
-Invariant: they are written to disk before they take effect.
+Invariant: a new certificate or list of CAs is written to disk before it takes effect.
 """
 
 from __future__ import annotations

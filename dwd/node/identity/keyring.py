@@ -1,8 +1,8 @@
-"""Updates this node's keyring from the control group. A rotation stores a copy there, encrypted for this node alone.
+"""Updates this node's keyring from the control group, where a key rotation stores an encrypted copy for each node.
 
-The new keyring enters the control log before any secret that needs it, so a node that catches up finds both. A request
-may still see such a secret before the keyring is updated. The keyring therefore calls `refresh` before it reports a
-missing key.
+The new keyring enters the control group's log before any secret that is encrypted with it. A node that has such a
+secret therefore also has the keyring in its replica. A request may still read the secret before the keyring in memory
+is updated. For that case, the keyring calls `refresh` before it reports a missing key.
 """
 
 from __future__ import annotations

@@ -1,12 +1,16 @@
-"""The job "keyring.rotate", which creates a new cluster key and rewraps all other keys with it.
+"""The job "keyring.rotate", which creates a new cluster key and rewraps (re-encrypts) all other keys with it.
 
-    make the new key      encrypts it for every node, and stores all copies with one atomic command
-    wrap keys anew        rewraps the CA key, access key secrets, bucket keys and named keys, page by page
-    retire the old key    removes the old key from every node's keyring, once nothing is wrapped with it
+A rotation has these steps:
 
-Objects are not touched: their data keys are wrapped by keys of buckets, named keys and customers. A node that is down
-gets its keyring from the control group later. A crash at any point is safe: an uncommitted key is discarded,
-wrapped keys change by compare-and-swap, and old keys stay until the last command.
+1. It creates the new key, encrypts a copy for every node, and stores all copies with one atomic command.
+2. It rewraps the CA key, access key secrets, bucket keys and named keys, page by page.
+3. It removes the old key from every node's keyring, once nothing is wrapped with that key.
+
+Objects are not touched, because the cluster key does not wrap their data keys. Bucket keys, named keys and customers'
+keys do. A node that is down gets its keyring from the control group later.
+
+A crash at any point is safe. A new key that was not committed is discarded, each wrapped key is replaced by
+compare-and-swap, and old keys stay until the last step.
 """
 
 from __future__ import annotations

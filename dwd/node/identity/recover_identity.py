@@ -1,17 +1,18 @@
 """Implements `dwd recover-identity`, which issues a one-day certificate after all nodes' certificates expired.
 
-No group can start then, so the cluster cannot sign. But the local control database holds the CA key, encrypted with the
-cluster's keys, and this node's sealing key decrypts those. The new certificate is backdated to the start of the old
-one, so that machines with unset clocks accept it. Once a quorum of nodes has restarted, each renews its certificate as
-usual (`dwd.node.identity.renewal`).
+The nodes then cannot connect to each other, so no Raft group can start and the cluster cannot renew certificates. This
+command signs offline instead. The node's private X25519 key (sealing.key) decrypts the cluster keyring. That keyring
+decrypts the CA key, which is in the local control database.
+
+The new certificate is backdated to the start of the old one, so that machines with unset clocks accept it. Once a
+quorum of nodes has restarted, each renews its certificate as usual (`dwd.node.identity.renewal`).
 
 Invariants: nothing is signed while the daemon runs, for a removed node, or for a node with a valid certificate. A
 recovery is recorded before it takes effect.
-
 Hazard: a clock that is ahead makes every certificate look expired. The command reports its clock checks, but only the
 operator can know that the clock is right.
-
-Hazard: this node's database may be behind the cluster. Readers must hold the lock on the data directory.
+Hazard: the local control database may lack the cluster's latest changes. It may be read only while the data directory
+is locked.
 """
 
 from __future__ import annotations

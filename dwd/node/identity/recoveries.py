@@ -1,6 +1,7 @@
-"""Records the runs of `dwd recover-identity` in identity_dir. The daemon logs them when it starts.
+"""Records the runs of `dwd recover-identity` in identity_dir/recovered.json. The daemon logs them when it starts.
 
-recovered.json   a list, oldest first: when, by whom, which certificate took the place of which
+The file is a list, oldest first. Each entry says when the command ran, who ran it, and which certificate replaced
+which.
 """
 
 from __future__ import annotations

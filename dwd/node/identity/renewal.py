@@ -3,8 +3,11 @@
 A node signs its next certificate itself. Its copy of the control state has the encrypted CA key, and its keyring
 decrypts that key. So renewal works even while no other node responds.
 
-Invariants: a CA is trusted before this node signs with it. It stays trusted until this node's certificate has another
-issuer and fresh control state no longer lists it. No certificate is issued while the clock is known to be wrong.
+Invariants:
+* This node trusts a CA before it signs with that CA.
+* A CA stays trusted until two things are true. This node's certificate comes from another CA, and the local control
+  state is up to date and no longer lists the CA.
+* No certificate is issued while the clock is known to be wrong.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Keeps the control group's record of this node's addresses and devices up to date.
 
-The layout depends on this record. The control group's leader plans a new layout, and applies it by compare-and-swap,
-when a device is added or lost. Devices that are merely down stay in it, and their writes are handed off to others.
+The layout, which maps blocks to devices, is computed from these records. When a device is added or lost, the control
+group's leader plans a new layout and applies it by compare-and-swap. Devices that are merely down stay in the layout,
+and their writes go to other devices meanwhile.
 """
 
 from __future__ import annotations

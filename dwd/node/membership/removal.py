@@ -1,13 +1,15 @@
 """Detects that this node was removed from its cluster, and keeps it from running again.
 
-Peers reject a removed node's certificate as soon as they learn of the removal, so the change may never reach its own
-control state. A node without peer contact asks its known peers, which answer `node.removed` if it was removed. It then
-records the removal and exits, and exits again at every start:
+Peers reject a removed node's certificate as soon as they learn of the removal. The removal may therefore never reach
+this node's own replica of the control group. So a node that has lost contact with its peers calls them, and they answer
+`node.removed` if it was removed. The node then writes this file and exits:
 
     identity_dir/removed.json   {"format": 1, "cluster_id": ..., "node_id": ..., "unix_ms": ..., "told_by": node id}
 
-Its directories are kept for inspection. Invariant: a node considers itself removed only if told so by a
-node of its cluster (over mutual TLS), or by its own copy of the control state.
+While the file exists, the node refuses to start. Its directories are kept for inspection.
+
+Invariant: a node considers itself removed only if told so by a node of its cluster (over mutual TLS), or by its own
+copy of the control state.
 """
 
 from __future__ import annotations

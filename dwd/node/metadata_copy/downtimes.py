@@ -1,8 +1,11 @@
-"""Detects that the node ran on an outdated data_dir while the disks with the newer metadata copy were absent.
+"""Detects that the node ran on an outdated data_dir while the disks with a newer copy of its metadata were absent.
 
-Such a run appends log entries, after which data_dir no longer looks old. A node that starts without all its disks
-therefore first records its apparent downtime, from its last log entry until now. If a copy has an entry from that
-period, the copy has changes that data_dir lacks.
+Normally, a start detects an outdated data_dir because its log ends before the copy on the disks. If those disks are
+absent, the node starts anyway and appends log entries. Afterward, data_dir no longer looks old.
+
+A node that starts without all its disks therefore first records its apparent downtime, from its last log entry until
+now. A disk may later return with a copy that was changed during that period. The node was then not really down, and the
+copy has changes that data_dir lacks.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Discards a node's metadata copies if its cluster was recovered without it, so it rejoins with an empty data_dir."""
+"""Discards the metadata copies on a node's devices if the cluster was recovered from quorum loss without this node.
+
+Such a node must rejoin with an empty data_dir. A usable copy would prevent that: the node would refuse to start until
+the copy was restored.
+"""
 
 from __future__ import annotations
 

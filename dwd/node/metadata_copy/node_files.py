@@ -1,4 +1,7 @@
-"""The small files of identity_dir and data_dir that a copy includes. The sealing key is never among them."""
+"""Reads and encrypts the small files of identity_dir and data_dir that the metadata copy includes.
+
+They never include sealing.key, the node's private key that decrypts the copy.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Encodes the records of a copy, which are database pages or WRITE records of the Raft log, and reads them back.
+"""Encodes and reads the records of the metadata copy. A record holds database pages or a WRITE record of the Raft log.
 
-Each is one journal frame. It is compressed with zstd, encrypted for the node's sealing key, and bound to its file,
-batch and group.
+Each record is one journal frame. It is compressed with zstd, and encrypted so that only the node's private key
+(sealing.key) decrypts it. Its file, batch and Raft group are authenticated, so a misplaced record fails to decrypt.
 """
 
 from __future__ import annotations

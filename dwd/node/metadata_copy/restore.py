@@ -1,8 +1,9 @@
-"""`dwd restore-metadata`: recreates a lost data_dir, a lost identity_dir, or both, from the newest copy.
+"""`dwd restore-metadata`: recreates a lost data_dir, identity_dir or both from the newest copy on the node's devices.
 
 Invariants:
-* it changes no copy, and replaces neither an identity nor a database;
-* a directory counts as restored only when its marker, written last, exists. An interrupted restore can be repeated.
+* The command changes no copy, and never overwrites an existing identity or database.
+* A directory counts as restored only once its marker file (node.json or identity.json) exists. That file is written
+  last, so an interrupted restore can be repeated.
 """
 
 from __future__ import annotations

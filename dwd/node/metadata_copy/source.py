@@ -1,7 +1,8 @@
 """Reads the data for the metadata copy: the log positions and database pages of unreplicated Raft groups.
 
-A snapshot needs no space in data_dir. After a full checkpoint, a read transaction keeps SQLite from changing the
-database file, so the file itself is read while writes go to the WAL.
+A snapshot is read directly from the database file, so it needs no space in data_dir. The database is first
+checkpointed, and a read transaction is opened. While that transaction lasts, SQLite writes only to the WAL and leaves
+the file unchanged.
 
 Hazard: closing any descriptor of a file drops the locks that SQLite holds on it. A descriptor therefore stays open
 until its database is removed or the node stops.

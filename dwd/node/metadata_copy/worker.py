@@ -1,4 +1,7 @@
-"""Chooses the devices that keep the metadata copy, updates them every second, and lets other work wait for them."""
+"""Chooses the devices that keep a copy of this node's metadata, and updates each copy every second.
+
+Log compaction and fragment deletion wait here until the copies have caught up.
+"""
 
 from __future__ import annotations
 

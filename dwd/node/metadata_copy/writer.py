@@ -1,8 +1,11 @@
-"""Brings one device's copy up to date: appends log entries, takes snapshots, and replaces the manifest.
+"""Brings the metadata copy on one device up to date: appends log entries, takes snapshots, and replaces the manifest.
+
+The manifest lists the copy's files, which are called segments.
 
 Invariants:
-* a manifest is written only if all its groups can be restored; until then, the previous one and its files stay;
-* a writer is not used after `advance` has failed, and never appends to a segment of an earlier writer.
+* A new manifest is written only if all Raft groups in it can be restored. Until then, the previous manifest and its
+  files stay.
+* A writer is not used again after `advance` has failed. A new writer never appends to a segment of an earlier one.
 """
 
 from __future__ import annotations

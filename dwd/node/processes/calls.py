@@ -4,7 +4,8 @@
     answer     [0][payload] or [1][an error, as dwd.base.wire encodes it]; either may be preceded by
                [2][length u32][spans, as dwd.runtime.observability.tracing encodes them]
 
-The subject is a group, or the number of a request. Each direction has its own pair of sockets.
+`verb` is the type of the call. `subject` says what the call is about: the ID of a Raft group, or the number of a
+client's request. Calls from the daemon and calls from the child use separate pairs of sockets.
 """
 
 from __future__ import annotations

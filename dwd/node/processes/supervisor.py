@@ -1,6 +1,7 @@
 """Keeps one worker process running: replaces a process that exits, stops responding or uses too much memory.
 
-Timeouts count the daemon's own waits and not clock time, so pausing the daemon does not make a worker look hung.
+Timeouts are measured by counting short waits, not by reading the clock. If the daemon itself is paused for a long time,
+the pause counts as one wait, and the worker does not look hung.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Decides whether this node has started, and whether it should be sent requests.
 
-Invariant: a node counts as started even if it is draining or its devices have failed. Otherwise its supervisor would
-keep killing it, although its Raft votes and data still have to be moved.
+Invariant: a node counts as started even if it is draining or its devices have failed. A supervisor kills a node that
+does not report having started. Such a node must keep running until its Raft replicas and data have been moved
+elsewhere.
 
 A restarted node is ready only once its replicas have caught up. A rolling restart would otherwise stop the next node
 before this one can take part in a quorum.

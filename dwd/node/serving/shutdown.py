@@ -1,8 +1,9 @@
 """Shuts a node down gracefully, so that no request fails.
 
-    /health/ready fails -> leaderships are handed over, and load balancers notice -> connections drain -> all else stops
-
-Requests go to leaders elsewhere by the time the listeners close. The node votes and serves fragments to the end.
+1. /health/ready starts to fail.
+2. The node hands its Raft leaderships to other nodes, while load balancers notice that it is not ready.
+3. The listeners close, and their connections drain. By now, requests go to leaders on other nodes.
+4. Everything else stops. Until this step, the node still votes and serves fragments.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Keeps the names of release 1.2's backup tables working. Their values now come from the features' declarations."""
+"""Keeps release 1.2's constants importable that list what a backup saves. The features now declare their values."""
 
 import dwd.node.features  # noqa: F401 - it registers the kinds
 from dwd.features.backup import saved_kinds

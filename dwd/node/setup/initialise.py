@@ -1,7 +1,8 @@
 """`dwd init`: creates a new cluster on its first node.
 
-It generates the cluster ID, CA, keys, first operator and first user's key, and saves them encrypted. The first `dwd
-run` proposes them to the single-node control group, so `init` neither needs nor starts a daemon.
+It generates the cluster ID, the CA, the cluster's keys, the first operator and the first access key. It saves them in
+an encrypted file, and neither needs nor starts a daemon. The first `dwd run` creates the control group and commits them
+to it.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """`dwd pod prepare`: turns a pod of the Helm chart into a cluster node, before its daemon starts.
 
-The first pod creates the cluster, unless the join Secret already names a cluster. Other pods request a token through
-that Secret, and join. Each step is idempotent, because Kubernetes runs this command at every start of the pod and after
-every failure.
+The pods coordinate through a Kubernetes Secret, called the join Secret. The first pod creates the cluster, unless that
+Secret already names one. Other pods request a join token through the Secret, and join. Each step is idempotent, because
+Kubernetes runs this command at every start of the pod and after every failure.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Sets up a running quickstart store: runs `dwctl apply` on a file, sets the access key, then creates buckets.
 
-The file comes first, so that an invalid one changes nothing. Every step may be repeated.
+The file is applied first, so that nothing has changed yet if it turns out to be invalid. Every step may be repeated.
 """
 
 from __future__ import annotations

@@ -1,7 +1,9 @@
 """Runs a shard process. The daemon starts it: `python -m dwd.node.shard_processes BUILD DESCRIPTOR`.
 
-Hazard: a daemon of any release may start this file after an upgrade. The first argument, and the exit code that reports
-a build mismatch, must therefore never change.
+BUILD identifies the daemon's code, and the process exits if its own code differs. DESCRIPTOR is a socket to the daemon.
+
+Hazard: an upgrade can replace this file while an older daemon still runs, so a daemon of any release may start it. The
+meaning of BUILD, and the exit code that reports a mismatch, must therefore never change.
 """
 
 import sys

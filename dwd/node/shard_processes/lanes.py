@@ -1,4 +1,7 @@
-"""Reserves threads for the control and audit groups, because a hung shard process may block all shared threads."""
+"""Reserves threads for applying the Raft logs of the control group and the audit group.
+
+The other groups share threads that wait for shard processes. One hung process may block all of those threads.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""Runs a shard process until its daemon disconnects.
+"""Runs a shard process, which applies shards' Raft log entries, until its daemon disconnects.
 
-It exits without closing its databases, because a failed sync could no longer be reported.
+The process then exits without closing its databases. Closing would sync them, and no daemon is left to learn of a
+failed sync.
 """
 
 from __future__ import annotations

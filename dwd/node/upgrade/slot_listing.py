@@ -1,4 +1,7 @@
-"""Builds the output of `dwd slot list`. It only reads files, so it works whatever else is broken."""
+"""Builds the output of `dwd slot list`, which shows the installed releases.
+
+It only reads files, so it works even if the daemon and the supervisor do not.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Sets up a node's supervisor: the active slot's link, the listener, signal handling and systemd notifications."""
+"""Sets up a node's supervisor: the link to the active release, the listener, signals and systemd notifications."""
 
 from __future__ import annotations
 

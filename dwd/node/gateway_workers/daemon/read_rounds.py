@@ -1,9 +1,10 @@
 """Runs Raft ReadIndex rounds for gateway workers. One round of a shard answers all workers that wait for it.
 
 Invariants:
-* a worker gets only the index of a round that began after its request had arrived;
-* a request may name several shards, and each shard gets one reply, independently of the others;
-* a round outlives the worker that caused it, because others share it.
+* A worker gets only the index of a round that began after its request arrived. An earlier round could miss a write that
+  was acknowledged before the read.
+* A request may name several shards. Each shard gets one reply, independently of the others.
+* A round continues if the worker that started it exits, because other workers may be waiting for it.
 """
 
 from __future__ import annotations

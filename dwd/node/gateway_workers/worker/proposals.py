@@ -1,12 +1,13 @@
-"""Sends a worker's encoded commands to the daemon in batches, so the daemon's cost is per batch.
+"""Sends a gateway worker's encoded commands to the daemon in batches, which reduces the daemon's work per command.
 
-A command is sent at once if its group has no batch in flight. Otherwise it joins the next batch. That batch is sent
-when an earlier batch is answered, when it is full, or after GATHER_SECONDS.
+A command is sent at once if its Raft group has no batch in flight. Otherwise it joins the next batch. That batch is
+sent when an earlier batch is answered, when it is full, or after GATHER_SECONDS.
 
 Invariants:
-* each command keeps its own session sequence, so a batch that is sent again repeats none of them;
-* a batch has the earliest deadline of its commands, and each caller's router retries its own command;
-* a command is dropped if its caller cancels before the batch is sent.
+* Each command keeps its own sequence number in its client session. If a batch is sent again, no command is applied
+  twice.
+* A batch has the earliest deadline of its commands. If the batch fails, each caller's `Router` retries its own command.
+* A command is dropped if its caller cancels before the batch is sent.
 """
 
 from __future__ import annotations

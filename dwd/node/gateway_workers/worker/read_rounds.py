@@ -3,9 +3,9 @@
 Reads that arrive while a shard's request is in flight share the next request. No read waits for a timer.
 
 Invariants:
-* a read gets only the answer to a request that was sent after the read had begun;
-* each shard has at most one request in flight, so replies need no request id;
-* clocks only decide when to give up, never what a read may see.
+* A read uses only the answer to a request that was sent after the read began. This keeps reads linearizable.
+* Each shard has at most one request in flight, so replies need no request id.
+* Clocks only decide when a read times out. They never affect which data a read may see.
 """
 
 from __future__ import annotations

@@ -1,7 +1,10 @@
-"""Decides which requests a worker handles itself: frequent operations that need no other region or backup.
+"""Decides which requests a gateway worker handles itself, and which it forwards to the daemon.
 
-Invariant: a request is never served at a weaker consistency level. A bucket may change after the decision, so that the
-request needs a component that the worker lacks. The client is then told to retry.
+A worker handles only frequent operations that need neither another region nor a backup.
+
+Invariant: a request is never served at a weaker consistency level than its bucket requires. The bucket's settings may
+change after the decision, so that the request needs a component that only the daemon has. The request then fails, and
+the client is told to retry.
 """
 
 from __future__ import annotations
