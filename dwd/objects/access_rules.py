@@ -1,4 +1,4 @@
-"""Caches each bucket's parsed access rules until its documents change."""
+"""Caches each bucket's parsed access rules until its policy, ACL, ownership or public access block changes."""
 
 from __future__ import annotations
 
@@ -21,7 +21,8 @@ REMEMBERED_MAX = 1_000
 class Rules:
     """The cache of bucket access rules. Each node has one.
 
-    Hazard: anonymous callers are authorized from the local control replica alone, so it must be fresh.
+    Hazard: anonymous callers are authorized from this node's replica of the control group alone. A stale replica could
+    grant access that has been revoked, so `load_rules` requires a fresh one.
     """
 
     def __init__(self, meta: MetaClient) -> None:

@@ -1,11 +1,11 @@
 """Chooses the keys and compression for storing an object, and recovers them for reading it.
 
-A `sealing` is the encoded key envelope in an object's row. Packing means compressing and encrypting.
+An object's metadata holds its wrapped data key in an envelope. The code calls the encoded envelope a `sealing`. Packing
+means compressing and encrypting.
 
 Invariant: each data key is generated for exactly one object or upload.
-
-Invariant: once enabling a bucket's encryption is acknowledged, every new object is encrypted. A PUT that began under
-the old setting is refused.
+Invariant: once a request to enable a bucket's encryption is acknowledged, every new object is encrypted. A PUT that
+began under the old setting is refused.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Reads and changes a bucket's policy, ACL, object ownership and public access block.
 
-Each is a bucket document in the control group. A change is visible on this node when the call returns, and on other
-nodes once it replicates.
+The control group stores each of these as a separate document of the bucket. A change is visible on this node when the
+call returns, and on other nodes once it replicates.
 """
 
 from __future__ import annotations

@@ -217,7 +217,7 @@ async def delete_bucket(context: Context, caller: Caller, bucket: str, *, deadli
 
 
 async def require_restored(context: Context, row: BucketRow, deadline: float) -> None:
-    """Refuses the deletion of a bucket whose locked versions may still be restored. It is a `deletion.Hook`."""
+    """Refuses to delete a bucket with object lock until its restore from a backup ends. It is a `deletion.Hook`."""
     restores = context.restores.port
     if row.object_lock and restores and await restores.has_unplaced(row, deadline=deadline):
         message = f"bucket {row.name} has object lock enabled, and its restore has not finished"

@@ -1,11 +1,11 @@
-"""Enforces the retention periods and legal holds of data classes.
+"""Enforces the retention periods and legal holds of data classes, which are labels that a bucket's rules give objects.
 
-A bucket whose data classes require retention or a hold has object lock enabled, so overwrites and plain deletes destroy
-nothing. Client requests, lifecycle rules and bulk deletion all consult this module before they delete a version
-permanently.
+If a bucket's data classes require retention or a hold, the bucket has object lock enabled. It is therefore versioned,
+and overwrites and plain deletes destroy nothing. Client requests, lifecycle rules and bulk deletion all consult this
+module before they delete a version permanently.
 
-Invariant: a classification change blocks writers that have not seen it. Once a hold is acknowledged, shards refuse
-every command that was built without that hold.
+Invariant: once a change to the classification is acknowledged, shards refuse every command that was built before the
+change. A node that has not yet seen a new hold therefore cannot delete a version under that hold.
 """
 
 from __future__ import annotations

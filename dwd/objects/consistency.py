@@ -1,10 +1,13 @@
 """Decides which region of a federation serves a request, and at which consistency level.
 
-Outside of a federation, each function costs only one lookup of the cached federation config. Reads and conditional
-writes also check for a running restore, which serves the versions that it has not restored yet.
+A federation is a set of clusters, called regions, that replicate to each other. Outside of a federation, each function
+costs only one lookup of the cached federation config.
 
-Invariant: `end_write` is called after the commit, and outside of `Upload.commit_or_discard`. A failure of `end_write`
-therefore discards no data.
+Reads and conditional writes also check whether a backup is being restored. If so, versions that are not restored yet
+are read from the backup.
+
+Invariant: `end_write` is called after the commit, and outside of `Upload.commit_or_discard`. If it were inside, its
+failure could discard the blocks of an object that is already committed.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
-"""Enforces a bucket's content rules on every write path.
+"""Enforces a bucket's content rules, such as size limits and allowed content types, on every write path.
 
 Invariant: once a rule change is acknowledged, no object that was validated under the old rules is stored. Shards reject
-a request that has a stale bucket row. The request then rereads the row, and fails if the rules have changed.
+a write that is based on outdated bucket settings. The request then rereads the settings, and fails if the rules have
+changed.
 """
 
 from __future__ import annotations

@@ -1,5 +1,7 @@
-"""Copies objects and parts. A copy within one shard shares the source's blocks. For small objects and all other copies,
-the data is written again.
+"""Copies objects and parts.
+
+If the source and the copy are in the same bucket and shard, and have the same encryption, they share their blocks. For
+small objects and all other copies, the data is written again.
 
 A copied part can refer to byte ranges of its source's blocks, so that no byte is written (ADR 0053).
 """

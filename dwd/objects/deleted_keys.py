@@ -1,8 +1,7 @@
-"""Retains the encryption keys of deleted buckets.
+"""Retains the encryption keys of deleted buckets, so that a continuous backup can still read their last changes.
 
-Each key is stored as the secret of a control group record, so that keyring rotation covers it.
-
-`dwd.features.backup.capture.deleted_buckets` decides how long the keys are retained.
+Each key is stored in the secret field of a control group record. A rotation of the cluster keyring re-encrypts all such
+fields, so the key stays readable. `dwd.features.backup.capture.deleted_buckets` decides how long the keys are retained.
 """
 
 from __future__ import annotations

@@ -1,8 +1,10 @@
 """Adapts the fetch size of a download to the speed of its HTTP client.
 
-An unpaced download fetches whole blocks and reads ahead. A paced download fetches a small range whenever its socket has
-room. The response writer and the object reader share the pace in a context variable, because several generators may lie
-between them.
+A download to a fast client fetches whole blocks and reads ahead. A download to a slow client is paced: it fetches a
+small range whenever its socket has room.
+
+The code that writes the response measures the speed, and the object reader chooses the fetch size. They share a
+`DownloadPace` through a context variable, because several generators may lie between them.
 """
 
 from __future__ import annotations
@@ -54,8 +56,8 @@ class DownloadPace:
     def apply_encoded(self, encoded: bytes) -> None:
         """Applies the pace that a gateway worker sent.
 
-        If this read is unpaced, the update is ignored unless it reports a slow client. That is because a worker starts
-        out paced, whatever the client's speed.
+        If this read is not paced, the update is ignored unless it marks the client as slow. A worker reports a small
+        fetch size from the start, before it has measured the client's speed.
         """
         is_slow, pages = encoded
         if is_slow or self.span_bytes:

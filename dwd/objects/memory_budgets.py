@@ -1,7 +1,7 @@
 """Limits the block bytes that this node's requests have in flight, and shares memory among downloads.
 
-Budgets count bytes, not requests: eight blocks of 4 MiB use as much as 1,800 of 17 KiB. Every budget serves requests in
-turn (`dwd.runtime.budget`).
+Budgets count bytes and not requests, because sizes vary widely. Eight blocks of 4 MiB use as much memory as 1,800
+blocks of 17 KiB. Requests that wait for a budget take turns (`dwd.runtime.budget`).
 """
 
 from __future__ import annotations
@@ -127,7 +127,7 @@ class DownloadBudget:
         return self.budget.free - size >= self.budget.limit // 2
 
     def reserve_spare(self, size: int) -> Lease | None:
-        """Reserves memory for a slow client or a remote source. Returns None unless half of the budget stays free."""
+        """Reserves memory for a slow client or a remote source. Returns None if under half the budget would remain."""
         return self.budget.try_take(size) if self.has_spare(size) else None
 
     async def reserve(self, size: int, *, line: Hashable) -> Lease | None:

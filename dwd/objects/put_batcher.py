@@ -1,11 +1,12 @@
 """Writes the concurrent small puts of one gateway as one shared block, as in a group commit (ADR 0067).
 
-A put is written at once, alone, if no write with its batch key is running. Later ones wait for that write to end.
+Puts may share a block if they have the same `BatchKey`. A put is written at once and alone if no write with its batch
+key is running. Puts that arrive during such a write wait for it to end, and are then written together.
 
 Invariants:
-* a separate task writes each batch, so cancelling one put does not affect the others;
-* if a batch cannot be written, each put retries alone, so none fails because of another's deadline;
-* a shared block is discarded only after all its puts have confirmed that metadata will never refer to it.
+* A separate task writes each batch, so canceling one put does not affect the others.
+* If a batch cannot be written, each put retries alone. No put therefore fails because of another's deadline.
+* A shared block is discarded only after all its puts have confirmed that metadata will never refer to it.
 
 Waiting puts count against the memory budget (`dwd.objects.memory_budgets`), which bounds all that is buffered here.
 """

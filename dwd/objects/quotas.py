@@ -4,14 +4,16 @@ The shard that takes the write knows its own usage of the bucket exactly (dwd.me
 shards and in the owner's other buckets is cached here. Concurrent writes to several shards or buckets can therefore
 exceed a quota until the cache is refreshed.
 
-Parts count once their upload is completed, so that an upload can replace an object of the same size. Until then, they
-have an additional allowance equal to the quota.
+The parts of a multipart upload count toward the quota only once the upload is completed. Otherwise an upload could not
+replace an object of the same size in a full bucket. Incomplete uploads have an additional allowance, equal to the
+quota.
 
-A federation-wide quota counts each object once, wherever it is stored. It limits client writes but never replication,
-because two regions that fill it concurrently must still converge.
+A quota can also span all regions of a federation. It then counts each object once, wherever it is stored. It limits
+client writes but never replication. Two regions may fill the quota concurrently, and must still be able to exchange
+their objects.
 
-Conflict records also count only against client writes. They must block neither replication nor the conflict resolution
-that frees them.
+A conflict record keeps the version that lost a conflict between regions. These records also count only when a client
+writes. They must not block replication, or the write that resolves the conflict and frees them.
 """
 
 from __future__ import annotations

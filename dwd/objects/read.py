@@ -1,13 +1,14 @@
 """Reads objects. One linearizable lookup gets the metadata. Verified data is then fetched in spans, which are byte
-ranges of a block, with one block of read-ahead.
+ranges of a block. While one span is being sent, the next is fetched.
 
-Invariants: a reader holds at most two spans, each at most a block. Only a fast remote tier is read further ahead. A
-node's readers share one memory budget (`dwd.objects.memory_budgets`), so spans shrink as readers are added. Without
-memory, a reader soon falls back to one small span at a time. A reader waiting for a hung device lends out its memory.
+Invariants: a reader holds at most two spans, unless it reads from a fast remote tier. A node's readers share one memory
+budget (`dwd.objects.memory_budgets`), so spans shrink as readers are added. If the budget is used up, a reader fetches
+one small span at a time. While a reader waits for a hung device, other readers may use its reserved memory.
 
-Only single steps have deadlines, so slow clients can read large objects. Transient failures are retried, because a
-partly sent response cannot be withdrawn. Only the first block fails at once if its nodes are known to be down. An
-unreadable block is looked up again, because repair and profile changes move blocks during reads.
+Each step has a deadline but the whole read has none, so slow clients can read large objects. Transient failures are
+retried, because a partly sent response cannot be replaced by an error. Nothing is sent before the first block, so that
+block fails at once if its nodes are known to be down. The location of an unreadable block is looked up again, because
+repair or a change of storage profile may have moved the block during the read.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """Serves requests for a version that only another region has. This is called read-through.
 
-Normally, other regions are asked only after a local miss, and only if the bucket enables read-through. While the bucket
-is first being copied to this region, they are always asked. That is because an old version may have arrived before the
-delete marker that hides it.
+Normally, other regions are asked only after a local miss, and only if the bucket enables read-through.
+
+While the bucket is first being copied to this region, other regions are asked even after a local hit. The local version
+may be outdated, because an old version can arrive before the delete marker that hides it.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Decides whether this region accepts, delays or rejects a write.
 
-A planned failover closes the region for a moment and opens it again. Writes wait for that, so that none fails.
+A planned failover closes the region to writes for a moment, and then opens it again. Writes that arrive meanwhile wait
+instead of failing.
 """
 
 from __future__ import annotations

@@ -76,9 +76,10 @@ async def set_destinations(
 async def refuse_stale_copies(
     context: Context, federation: Federation, bucket: str, before: Replication, after: Replication, *, deadline: float
 ) -> None:
-    """Checks that regions that are added back to a bucket would not serve deleted objects.
+    """Checks that adding a region back to a bucket would not bring back deleted objects.
 
-    Raises SafetyRefused geo.stale_copies if such a region may still have objects whose tombstones have expired.
+    Such a region may still have objects that were deleted after it left, and whose tombstones have expired. Raises
+    SafetyRefused geo.stale_copies in that case.
     """
     if stamp_ms(Stamp(context.meta.view.shared_bucket_id(bucket))) + RECENT_MS > context.clock.unix_ms():
         return

@@ -1,4 +1,4 @@
-"""Defines how data classification inspects writes.
+"""Defines `Screen`, the interface through which data classification checks writes for sensitive data.
 
 `dwd.features.compliance.classification.write_screen` implements it.
 """

@@ -1,6 +1,7 @@
-"""Finds settings that a strongly consistent bucket cannot have.
+"""Finds settings that a bucket cannot have if it is strongly consistent across regions.
 
-Such settings change or withhold objects without cross-region consensus.
+In such a bucket, the regions must agree on every change by consensus. These settings would let one region change
+objects, or keep them from other regions, on its own.
 """
 
 from __future__ import annotations

@@ -1,14 +1,15 @@
 """Stores a request body: splits it into blocks, and hashes and writes each while the next one arrives.
 
-Time spent waiting for the body is added to the deadline. If there is no memory to go on filling a block,
-it is written at once as a short block. So slow uploads cannot block each other, and need no temporary files.
+Time spent waiting for the body is added to the deadline. If there is no memory to go on filling a block, the partial
+block is written at once. So slow uploads cannot block each other, and need no temporary files.
 
 Invariants:
 * At most WRITES_AHEAD blocks are in flight while another is being filled, whatever the object's size.
-* The next block is read only after the previous write starts, so an upload waiting for write budget holds one block.
+* The next block is read only after the previous write starts. An upload that must wait to write thus holds one block.
 * While other writes keep the devices busy, the next block is read only after the previous write ends.
-* A failed upload leaks nothing. Staged blocks, which are already recorded in the shard, are freed through metadata.
-  The other blocks are discarded here or, if this node dies first, by the devices' orphan sweep.
+* A failed upload leaks no blocks. The shard frees the blocks that were already staged (recorded in its metadata). This
+  module discards the others. If this node dies first, the orphan sweep deletes them, because no metadata refers to
+  them.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Translates clients' version IDs into the internal ids that shards use.
 
-An imported version keeps its original ID. It can also be addressed by its timestamp, which events and SQL show.
+A version that was imported from another S3 store keeps its original ID. Events and SQL show its timestamp as its ID
+instead, so clients may use either one.
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
 """Matches policy conditions on the caller's account, user ID or ARN.
 
-Policies can identify a caller in two forms. In the first, which GetCallerIdentity reports, all users share one account,
-and a session's ID is `ROLE:SESSION`. In the second, each user is a separate account, and all sessions of a role have
-the ID `role/ROLE`.
+Policies can identify a caller in two forms:
+* The form that GetCallerIdentity reports. All users share one account, and a role session's ID is `ROLE:SESSION`.
+* A form in which each user is a separate account, and all sessions of a role have the ID `role/ROLE`.
 
-Each policy value is compared with the caller's identity in the form that the value uses. A pattern written for one form
-therefore never matches the other by accident.
+Each value in a policy is written in one of these forms, and is compared with the caller's identity in that same form. A
+pattern written for one form therefore never matches the other by accident.
 """
 
 from __future__ import annotations

@@ -1,7 +1,10 @@
 """Compiles and evaluates policy conditions. Each has an operator, a request key and a list of values.
 
-One of the listed values must match, or none for a "Not" operator. A key that is absent from the request matches
-nothing. "Not", "...IfExists" and "ForAllValues:" conditions are then true, and "ForAnyValue:" is false.
+A condition is true if the request's value matches one of the listed values. With a "Not" operator, it is true if none
+matches.
+
+If the request lacks the key, the condition is normally false. It is true for "Not", "...IfExists" and "ForAllValues:"
+operators. An operator with the prefix "ForAnyValue:" is always false in that case.
 
 Source: AWS IAM "Condition operators", "Multivalued context keys".
 """

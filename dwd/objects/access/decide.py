@@ -1,19 +1,22 @@
 """Allows or denies a request, based on policies, ownership, ACLs and the public access block.
 
-1. Deny if an identity policy denies the request, or if the policy of the key or session does not allow it.
+The first step that applies decides:
+
+1. Deny if an identity policy denies the request, or if the policy of the access key or session does not allow it.
 2. Allow the owner to manage the bucket policy, so that no policy can lock everyone out.
 3. Deny if the bucket policy denies it, even for the owner.
 4. Allow if an identity policy allows it.
 5. Deny everyone but the owner and services if the policy is public and RestrictPublicBuckets is set.
 6. Allow owners, and whatever the bucket policy or an ACL allows. Deny everything else.
 
-A bucket policy grants nothing on objects that the bucket's owner does not own. That owner may delete such
+A bucket policy grants nothing on objects that the bucket's owner does not own. The bucket's owner may delete such
 objects but not read them.
 
-A conflicting version from another region may be moved to a separate key. A request on that key must also be allowed
-on the original key.
+When writes in two regions conflict, one version may be moved to a separate object key. A request on that key must also
+be allowed on the original key, so that the original key's policies still protect the data.
 
-An unverified email address can only take access away: the request must be allowed both with and without it.
+A session may have an email address that its identity provider has not verified. The request must then be allowed both
+with and without that address, so the address can only take access away.
 
 Source: AWS "How Amazon S3 authorizes a request", "Policy evaluation logic".
 """

@@ -1,7 +1,10 @@
 """Lists the valid condition keys and the actions that they apply to. `facts.SOURCES` supplies their values.
 
-Keys for VPCs, organizations and access points are valid but always absent, as they are at AWS for outside requests. A
-key that does not apply to an action is refused, because a `Deny` on it would never take effect.
+Policies may use the keys for VPCs, organizations and access points, but no request has a value for them. AWS behaves
+the same for requests from outside its network.
+
+A policy is refused if it uses a key with an action that the key does not apply to. A `Deny` with such a condition would
+never take effect.
 
 Source: AWS Service Authorization Reference, "Condition keys for Amazon S3"; IAM, "AWS global condition context keys".
 """

@@ -1,10 +1,11 @@
 """Matches policy wildcard patterns, in which `*` is any run of characters and `?` is any single character.
 
-A pattern is split at its stars. Each piece is matched at its first occurrence after the previous piece. This needs no
-backtracking, so the text is searched once per piece.
+A pattern is split into pieces at its stars. Each piece is matched at its first occurrence after the previous piece.
+This needs no backtracking, so the text is searched once per piece.
 
-Hazard: long texts are slow to search, so `dwd.objects.access.context` limits their length. A piece with a `?` between
-two stars needs a character-by-character scan, so callers limit those to SCANS_MAX.
+Hazard: long texts are slow to search, so `dwd.objects.access.context` limits their length. A piece that lies between
+two stars and contains a `?` needs a character-by-character scan. A policy may therefore have at most SCANS_MAX such
+pieces.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 Each user is an account of its own, whose ID is the user's name. Policies name users as `arn:aws:iam:::user/NAME` (with
 any account), `arn:aws:iam::NAME:root`, or just NAME. A session of the role `arn:aws:iam:::role/NAME` acts as the user
-"role/NAME", which no user can be called.
+"role/NAME". That is not a valid user name, so it never collides with a real user.
 """
 
 from __future__ import annotations

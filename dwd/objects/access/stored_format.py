@@ -1,7 +1,12 @@
-"""The stored form of access settings: ACLs as JSON, and a bucket's documents by kind.
+"""Encodes and decodes access settings for storage: a bucket's access documents, and an object's owner and ACL.
 
-an ACL     [["*AllUsers", "R"], ["ann", "F"]]     grantee and permission; no user name begins with a star
-an object  ["bob", [["bob", "F"]]]                its owner and ACL; empty if it is private to the bucket's owner
+An ACL is a JSON list of [grantee, permission] pairs. A group's name begins with a star, which no user name does:
+
+    [["*AllUsers", "R"], ["ann", "F"]]
+
+An object stores its owner and its ACL. The text is empty if the object is private to the bucket's owner:
+
+    ["bob", [["bob", "F"]]]
 """
 
 from __future__ import annotations

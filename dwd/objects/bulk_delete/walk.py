@@ -1,9 +1,11 @@
 """Scans a bucket's keys and deletes their versions, until a full pass finds nothing more to delete.
 
 Invariants:
-* Nothing written after the job began is deleted. The shard checks that itself, so a late command is harmless.
+* Nothing written after the job began is deleted. Each command carries the job's start time, and the shard checks it. A
+  delayed command therefore cannot delete a newer version.
 * A key's versions are deleted oldest first, so that readers never see an earlier version come back meanwhile.
-* The owner of a key is looked up for each command. A shard that has lost the key refuses, and the page is retried.
+* The shard of a key is looked up again for each command. If a split or merge has just moved the key, the old shard
+  refuses the command, and the page of keys is retried.
 """
 
 from __future__ import annotations

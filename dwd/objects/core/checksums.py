@@ -1,14 +1,15 @@
 """Encodes object checksums for metadata, and combines part checksums into an object's checksum.
 
-Text: "KIND:base64", where a composite one ends in "-N" (N parts), as S3 shows it. A composite checksum is the hash of
-the parts' raw checksums one after another. A full-object CRC is combined from the parts' CRCs and lengths.
+A checksum is stored as "KIND:base64", where KIND is the algorithm. A composite checksum is the hash of the parts'
+concatenated raw checksums. As in S3, it ends in "-N" for N parts. A full-object CRC is combined from the parts' CRCs
+and lengths.
 
-Hazard: release 1.1 cannot read or list an object whose KIND it does not know, and another region may still run it. So
-the newer algorithms are wrapped as "SHA256:KIND:base64-1". Release 1.1 reads that as a composite checksum, which
-clients do not verify.
+Hazard: release 1.1 cannot read or list an object whose KIND it does not know, and another region may still run that
+release. Checksums with newer algorithms are therefore stored as "SHA256:KIND:base64-1". Release 1.1 reads that as a
+composite SHA-256 checksum. The wrong value is harmless, because clients do not verify composite checksums.
 
-Source: Amazon S3 User Guide, "Checking object integrity"; CRC combination as in zlib's crc32_combine: appending n bytes
-multiplies the CRC by x^(8n) modulo the polynomial, found by squaring matrices over GF(2).
+Source: Amazon S3 User Guide, "Checking object integrity". CRCs are combined as in zlib's crc32_combine. Appending n
+bytes multiplies the CRC by x^(8n) modulo the polynomial, and that factor is found by squaring matrices over GF(2).
 """
 
 from __future__ import annotations

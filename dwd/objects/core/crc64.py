@@ -1,6 +1,7 @@
 """Computes CRC-64/NVME with a lookup table, unless a faster implementation is installed.
 
-The table runs at a few MB/s. `dwd.api.s3.native_crc64` installs ISA-L's equivalent implementation at startup.
+The lookup table manages only a few MB/s. `dwd.api.s3.native_crc64` therefore installs ISA-L's implementation at
+startup.
 
 Source: NVM Command Set Specification 1.0, section 5.2.1.3.4; check value of "123456789" is 0xAE8B14860A799888.
 """

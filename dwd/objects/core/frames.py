@@ -1,15 +1,16 @@
 """Compresses a block as zstd frames of 256 KiB each, followed by a seek table.
 
     stream: frame* table
-    frame:  one zstd frame (RFC 8878), its header telling how many bytes it unpacks to
+    frame:  one zstd frame (RFC 8878), whose header gives its uncompressed size
     table:  [4 magic 0x184D2A5E][4 bytes that follow] frames x [4 compressed][4 plain]
             [4 frames][1 descriptor = 0][4 magic 0x8F92EAB1]                                    little-endian
 
-Any zstd tool can decompress a stream, because the table is a skippable frame. A range read needs only the table and
-the frames that it overlaps.
+Any zstd tool can decompress a stream, because the table is a skippable frame. A range read needs only the table and the
+frames that the range overlaps.
 
-Hazard: a frame's header declares its size, which decides the memory allocated. It is first checked against the table,
-whose sizes follow from the block's length.
+Hazard: zstd allocates as much memory as a frame's header declares, so a damaged header could exhaust memory. The
+declared size is therefore first checked against the table. The table's sizes are in turn checked against the block's
+length.
 Source: RFC 8878; "Zstandard Seekable Format" 0.1.0 (zstd contrib/seekable_format).
 """
 

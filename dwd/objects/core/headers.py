@@ -1,8 +1,17 @@
-"""Encodes and decodes object headers for storage in metadata (`dwd.base.header_format`).
+"""Encodes and decodes object headers for storage in metadata. `dwd.base.header_format` defines the outer format.
 
-`more` holds the extended fields that are set: tags, class, access, restored, lock, kms and origin. The last three are
-[mode, until, hold], [context, bucket key] and [version, stamp, etag]. An upload also stores its initiator if that is
-not the owner. The completed object keeps that field but does not use it.
+That format ends with an optional JSON object, `more`. It holds whichever of these extended fields are set:
+
+    tags        the object's tags
+    class       the storage class
+    access      the owner and ACL
+    restored    when the restored copy of an archived object expires
+    lock        [mode, retain until, legal hold]
+    kms         [encryption context, whether an S3 Bucket Key is enabled]
+    origin      [version ID, timestamp, ETag] of a version that was imported from another server
+
+A multipart upload also stores the user who started it, if that is not the owner. The completed object keeps that field
+but does not use it.
 """
 
 from __future__ import annotations

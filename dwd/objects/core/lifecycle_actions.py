@@ -1,9 +1,8 @@
 """Computes the lifecycle actions for one object version, and which one wins if several are due.
 
-    permanent deletion   before   a change of class   before   a delete marker
+Permanent deletion wins over a change of storage class, which wins over adding a delete marker. Among expirations, the
+earliest wins. Among transitions, the one to the cheapest class wins. No object moves back to a more expensive class.
 
-The earliest expiration wins, and so does the transition to the cheapest class. No object moves back to a more expensive
-class.
 Source: AWS, "How Amazon S3 handles conflicts in lifecycle configurations", "Supported lifecycle transitions",
 "Lifecycle configuration elements" (when a day counts as over).
 """

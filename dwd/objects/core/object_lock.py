@@ -1,8 +1,13 @@
 """Stores a bucket's object lock configuration, and computes the lock of a new version from it.
 
-enabled                      versions may be locked
-enabled governance 30 days   they are locked, unless their request says otherwise
-enabled compliance 1 years
+The configuration is stored as one line of text, such as:
+
+    enabled
+    enabled governance 30 days
+    enabled compliance 1 years
+
+The first form only allows versions to be locked. The others also give a default mode and retention period. New versions
+get that retention unless their request specifies its own.
 """
 
 from __future__ import annotations

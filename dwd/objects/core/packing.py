@@ -1,10 +1,10 @@
 """Packs object data into blocks and unpacks it. Data is compressed if that saves space, then encrypted if required.
 
-`packing` in a block's row is a bit mask: 1 for zstd frames (frames.py), and 2 for encrypted records (records.py). Zero
-means unchanged data. Writes compress, encrypt, and then erasure-code. Reads map a byte range to frames, the frames to
-records, and the records to fragment pages.
+`packing` in a block's metadata is a bit mask: 1 for zstd frames (frames.py), and 2 for encrypted records (records.py).
+Zero means unchanged data. Writes compress, encrypt, and then erasure-code. Reads map a byte range to frames, the frames
+to records, and the records to fragment pages.
 
-Invariant: whatever the row contains, a read returns the bytes that were written or raises Corrupt.
+Invariant: even if the block's metadata is damaged, a read returns the bytes that were written or raises Corrupt.
 """
 
 from __future__ import annotations
@@ -171,7 +171,7 @@ class PackedBlock:
         return self._to_stored_range(start, end)
 
     def unpack(self, data: Buffer, start: int, end: int, table: frames.Frames | None) -> Buffer:
-        """Decodes [start, end) from the bytes that `encrypted_range` selected. Raises Corrupt. Run it on a thread."""
+        """Decodes [start, end) from the bytes that `stored_range` selected. Raises Corrupt. Run it on a thread."""
         if not self._is_compressed:
             return self._decrypt(data, start, end)
         if table is None:

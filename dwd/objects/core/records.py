@@ -4,14 +4,14 @@
     nonce:  [8 position][4 record]                                                               big-endian
     AAD:    [1 format = 1][1 packing][8 position][4 block's plain bytes][4 block's bytes before sealing]
 
-`position` is the block's offset within its object or part, each of which has its own key. No two records under one
-key share a nonce. A record decrypts only at its original place, in a block of the original length. Swapped, moved,
-missing and truncated records are therefore refused.
+`position` is the block's offset within its object or part. Each object and each part has its own key, so no two records
+under one key share a nonce. A record decrypts only at its original place, in a block of the original length. Swapped,
+moved, missing and truncated records are therefore refused.
 
-Invariant: a block is sealed once. Retries and repairs write the same ciphertext, and a restarted upload gets a
-new key.
-Source: NIST SP 800-38D, 8.2.1 (deterministic nonces); STREAM (Hoang, Reyhanitabar, Rogaway, Vizar 2015) for the
-AAD; 5 TiB under one key stay 2^-51 below the birthday bound of its counter blocks.
+Invariant: a block is encrypted only once, because encrypting it again would reuse its nonces. Retries and repairs write
+the same ciphertext, and a restarted upload gets a new key.
+Source: NIST SP 800-38D, 8.2.1 (deterministic nonces). The AAD follows STREAM (Hoang, Reyhanitabar, Rogaway, Vizar
+2015). For 5 TiB under one key, the birthday bound of the AES counter blocks stays at about 2^-51.
 """
 
 from __future__ import annotations
