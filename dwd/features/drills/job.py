@@ -284,8 +284,8 @@ async def _send_heartbeats(job: RunningJob, place: ScratchDirectory) -> None:
 def _build_verify_result(job: RunningJob, report: Report) -> VerifyResult:
     """Converts the report of a restore drill to a backup verification result.
 
-    The backup counts as verified if the drill measured an RTO, which happens only after a verified restore. The drill's
-    objectives are ignored, because missing one does not mean that the backup is damaged.
+    The backup counts as verified if the drill's checks passed and it measured an RTO, which happens only after a
+    verified restore. The drill's objectives are ignored, because missing one does not mean that the backup is damaged.
     """
     proven = report.rto.seconds is not None and all(check.holds for check in report.proof)
     return VerifyResult(

@@ -1,10 +1,15 @@
-"""Executes the steps of one run, resuming where an earlier runner stopped.
+"""Executes the steps of one runbook run. If the job moves to another node, that node (the new runner) resumes the run.
+
+The runner holds the job's lease, which serves as a fencing token.
 
 Invariants:
-* a step is recorded under the job's lease before it starts, so one that is found running may have had an effect;
-* such a step is repeated only if that is harmless. A job is looked up again; in other cases an operator is asked;
-* a method's commands carry the lease, and a new runner sends the shards its own lease before it continues;
-* before each action, the control group is asked for the rights of whoever started the run.
+* a step is recorded as running before it starts, and only the lease holder can record it. If a new runner finds a step
+  in that state, the step may already have had an effect;
+* the new runner repeats such a step only if that is harmless. If the step starts a job, the runner looks for that job.
+  In all other cases it asks an operator;
+* the commands of an admin method carry the lease. A new runner sends its own lease to the shards before it continues,
+  so that they reject late commands from the previous runner;
+* before each action, the current permissions of whoever started the run are read from the control group.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""Stores runs and their steps in the control group. A run's secrets are encrypted, and wiped when it ends.
+"""Stores runbook runs and their steps in the control group. A run's secrets are encrypted, and wiped when it ends.
 
-An *order* is a stored run request. It gives the job's first runner the data that must not appear in job arguments.
+A run begins as a stored request, called an *order*. The order passes data to the job that must not appear in the job's
+arguments, such as secrets.
 """
 
 from __future__ import annotations

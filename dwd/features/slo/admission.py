@@ -1,4 +1,4 @@
-"""Decides which work must wait while an error budget is low."""
+"""Decides which risky jobs must wait while an SLO's error budget is low."""
 
 from __future__ import annotations
 

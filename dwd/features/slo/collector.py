@@ -1,6 +1,7 @@
 """Collects a node's SLO counts from memory into batches on disk, and sends them to the control group.
 
-Invariant: everything counted before the last tick is on disk, except time in which all objectives were met.
+Invariant: new counts are saved to disk every TICK_SECONDS, so a crash loses only the newest ones. The exception is time
+in which all objectives were met. On its own, such time stays in memory until its batch is closed.
 """
 
 from __future__ import annotations
@@ -37,8 +38,8 @@ BUSY_SECONDS = 60.0
 QUIET_SECONDS = 3_600.0
 """The ages at which a batch is closed for sending.
 
-BURNING applies to a batch that misses a target, and BUSY to a batch with requests. QUIET applies to a batch that has
-only time without violations.
+BURNING_SECONDS applies to a batch that misses a target, and BUSY_SECONDS to a batch with requests. QUIET_SECONDS
+applies to a batch that records only time without violations.
 """
 BURNING_BATCHES_PER_SECOND = 20
 """The cluster-wide rate limit for batches that miss a target. Nodes of a larger cluster send less often."""

@@ -1,4 +1,4 @@
-"""Makes, stores and sends the reports of calendar months."""
+"""Builds, stores and sends the monthly SLO reports."""
 
 from __future__ import annotations
 

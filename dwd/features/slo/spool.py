@@ -1,11 +1,12 @@
-"""Stores a node's SLO batches on disk until the control group has them.
+"""Stores a node's batches of SLO counts on disk until the control group has them.
 
     slo/STREAM.SEQUENCE   one batch as JSON; the file of the batch that is still being filled is replaced as it grows
 
-Each start of the daemon begins a new stream. It sends the files of earlier streams first, as they are.
+Each start of the daemon begins a new stream of numbered batches. Files left by earlier streams are sent first,
+unchanged.
 
-Invariant: a batch does not change once it is sealed. The control group deduplicates by stream and number, so a file
-that remains after it was sent is not counted again.
+Invariant: a batch does not change once it is closed for sending (sealed). The control group deduplicates batches by
+stream and number, so sending a file again does not count it twice.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Starts counting this node's requests against SLOs, and holds risky work while a budget is low."""
+"""Starts counting this node's requests against SLOs, and delays risky work while an error budget is low."""
 
 from __future__ import annotations
 
@@ -54,7 +54,10 @@ async def start(context: FeatureContext) -> None:
 
 
 def _hold_moves(context: FeatureContext, low: bool) -> None:
-    """Pauses rebalancing while a budget is low, unless a device must be emptied. That device may be about to fail."""
+    """Pauses rebalancing while an error budget is low.
+
+    Rebalancing continues if a device must be emptied, because that device may be about to fail.
+    """
     devices = context.topology.devices().values() if low else ()
     context.healing.queue.moves_held = low and all(
         device.writable for device in devices if device.health is DeviceHealth.UP

@@ -21,7 +21,7 @@ from dwd.features.intrusion.core.windows import Counts, Members
 
 OF_A_SUBJECT = Rate(per_second=1 / (10 * MINUTE_SECONDS), burst=1)
 OF_A_DETECTOR = Rate(per_second=1 / 10, burst=30)
-"""A rate limit on the detections that each detector records.
+"""Rate limits on recorded detections, for each subject (such as a key or address) and for each detector.
 
 A detection that locks out or throttles is always recorded, because the number of lockouts is already bounded.
 """

@@ -1,10 +1,11 @@
 """Parses and evaluates CEL with resource limits. This module is slow to load, so it is imported on first use.
 
-An evaluation has a cost budget, called fuel. Each syntax tree node uses fuel, and so does each operand by its size.
-This bounds both time and memory, and an expression that exceeds the budget does so on every cluster node.
+An evaluation has a cost budget, called fuel. Each syntax tree node uses fuel, and each operand uses fuel in proportion
+to its size. This bounds both time and memory. Unlike a timeout, the budget gives the same result on every cluster node.
 
-Hazard: the library delegates operators to Python, which accepts `'a' * 9999999999`. It also quotes errors inside
-errors, which doubles their length each time. Both behaviors are disabled here.
+Hazard: the CEL library has two behaviors that could exhaust memory, and this module disables both. It delegates
+operators to Python, which accepts `'a' * 9999999999`. It also quotes errors inside errors, which doubles their length
+each time.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Parses a runbook, and reports all of its errors before it runs. docs/runbooks.md describes the language.
 
-Invariant: an expression names only steps that have ended before its own begins. So steps form no cycle, and an
-expression has the same value on every node and at any time.
+Invariant: an expression may reference only steps that end before the expression's own step begins. Steps therefore
+cannot depend on each other in a cycle, and an expression has the same value on every node and at any time.
 """
 
 from __future__ import annotations

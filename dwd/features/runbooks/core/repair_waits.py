@@ -1,11 +1,13 @@
-"""Keeps runbooks from dwd 1.1 working when they use `fully_redundant` to wait for repair.
+"""Keeps runbooks from dwd 1.1 working when they use the status field `fully_redundant` to wait for repair.
 
-Since 1.2, that status field is also false while data is stored as a single copy, which repair never changes. Runbooks
-do not state their release, so the meaning of a check step is inferred from its position.
+Since 1.2, that field is also false while data is stored as a single copy. Repair never changes that, so an old runbook
+would wait until its timeout. This module rewrites such waits to use the field's old meaning.
 
-A check is taken to wait for repair if an earlier step moved data and the next action has its own safety checks. Any
-other check may be protecting single copies, and is left unchanged. The setting `heal.fully_redundant` can instead give
-every check the meaning of either release.
+Runbooks do not state their release, so the purpose of a check step is inferred from its position. A check counts as a
+wait for repair if an earlier step moved data and the next action has its own safety checks. Any other check is left
+unchanged, because it may exist to stop the runbook while data has only one copy.
+
+The setting `heal.fully_redundant` can instead give every check the meaning of either release.
 """
 
 from __future__ import annotations

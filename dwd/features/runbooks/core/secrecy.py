@@ -1,7 +1,8 @@
-"""Keeps secrets out of expressions, records and logs.
+"""Keeps a runbook's secrets out of expressions, records and logs.
 
-Expressions only ever see a handle, such as `<secret params.key>`. It is exchanged for the secret at the last moment,
-and only in a secret field of a request or in the environment of a script. So no expression can spell a secret out.
+Expressions see only a placeholder, called a handle, such as `<secret params.key>`. They therefore cannot reveal a
+secret. A handle is replaced by its secret just before use, and only in a secret field of a request or in the
+environment of a script.
 """
 
 from __future__ import annotations
