@@ -1,7 +1,8 @@
-"""Changes bucket settings in the control group under a new epoch, and then notifies the bucket's shards.
+"""Changes a bucket's settings in the control group, and then notifies the bucket's shards.
 
-After that, no shard accepts a command based on the old settings. A change can be retried: if the control group already
-has it, the shards are notified again.
+Each change raises the bucket's epoch, a counter that writes carry to show which settings they used. Once the shards
+know the new epoch, they reject writes that are based on the old settings. A change is safe to retry. If the control
+group already has it, the shards are notified again.
 """
 
 from __future__ import annotations

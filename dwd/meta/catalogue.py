@@ -1,4 +1,7 @@
-"""Gives repair and garbage collection access to the block rows of the shards that this node leads."""
+"""Lets repair and garbage collection read and update block metadata in the shards that this node leads.
+
+Each stored block has one row in its shard's database.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""The node's metadata client, which routes commands and queries to the right Raft group.
+"""Implements the node's metadata client, which routes commands and queries to the right Raft group.
 
-Deadlines are absolute, on the injected clock's `monotonic`.
+Each `deadline` is an absolute time, in the seconds that the client's `Clock.monotonic` returns.
 """
 
 from __future__ import annotations

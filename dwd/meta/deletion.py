@@ -1,16 +1,19 @@
-"""Deletes a bucket in steps, and undoes them if the deletion is refused.
+"""Deletes a bucket in steps, and undoes those steps if the deletion is refused.
 
-A deletion begins in the control group, seals every shard that may hold the bucket's keys, verifies emptiness, and
-finishes.
+First the control group marks the bucket as DELETING. Then every shard that may hold the bucket's keys is sealed, which
+means that it rejects writes to the bucket. If all those shards are empty, the control group removes the bucket. A
+bucket that clearly holds objects is refused before any shard is sealed.
 
-Every step can be repeated, so a deletion that was interrupted is completed, or undone, by the next one. Each
-deletion has its own epoch, so steps of an older one that come late change nothing. A bucket that plainly holds objects
-is refused before any shard is sealed.
+Every step can be repeated, so the next attempt completes or undoes an interrupted deletion. Each attempt has its own
+epoch number, so a delayed step of an older attempt changes nothing.
 
-Other packages take part through hooks, whether a client, the worker or another region deletes the bucket.
-* `checks` run early too, but decide only once the bucket is DELETING. Other work can register in the control group, and
-  then wait while its bucket is DELETING. Either the checks see that work, or it finds that the deletion has ended.
-* `finalizers` run once the bucket is sealed and empty. An error of either kind of hook undoes the deletion.
+Other packages take part through two kinds of hooks. They run whether a client, a background worker or another region
+deletes the bucket. An error from either kind undoes the deletion.
+* `checks` may refuse the deletion. They run once before it begins, and again after the bucket is marked DELETING. Only
+  the second run is safe from races. Work that conflicts with a deletion first registers itself in the control group,
+  and then waits while the bucket is DELETING. So either the checks see that work, or the work sees how the deletion
+  ended.
+* `finalizers` run once the bucket is sealed and empty.
 """
 
 from __future__ import annotations
@@ -123,7 +126,8 @@ async def _read_deleting_bucket(steps: Steps, name: str, epoch: int, deadline: f
 async def _seal(steps: Steps, group: GroupId, seal: SealBucket, deadline: float) -> Receipt:
     """Closes the bucket to writes in one shard, and waits briefly for its tombstones to reach the other regions.
 
-    Tombstones are deleted with their bucket. A region that missed them would restore the deleted objects.
+    Deleting the bucket also deletes its tombstones. A region that had not received them would still have the deleted
+    objects, and would replicate them back.
     """
     sealed = await steps.shard(group, seal, deadline=deadline)
     for pause in SENDING_PAUSES:

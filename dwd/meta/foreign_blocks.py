@@ -1,6 +1,7 @@
-"""Completes query results that refer to foreign blocks, whose rows are in another shard.
+"""Completes query results that refer to foreign blocks, which are blocks whose metadata is in another shard.
 
-See `resharding.foreign`.
+This happens when objects share a block, and a split puts their keys in different shards. See
+`dwd.meta.core.shard.resharding.foreign`.
 """
 
 from __future__ import annotations

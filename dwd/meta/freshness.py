@@ -1,14 +1,16 @@
 """Bounds the staleness of this node's control group replica, which authentication relies on.
 
-A linearizable read of the control group starts every CONFIRM_SECONDS. When it returns, the replica has applied
-everything committed before the read began. The replica is trusted for FRESHNESS_SECONDS from that beginning, so a
-revocation takes effect within that time. A request costs two clock reads instead of a round trip.
+Every CONFIRM_SECONDS, the node confirms the replica with a linearizable read of the control group. When the read
+returns, the replica has applied everything that was committed before the read began. The replica is then trusted for
+FRESHNESS_SECONDS, counted from the start of the read. A revoked credential therefore stops working within that time.
+Each request needs only two clock reads, instead of a round trip to the leader.
 
-Hearing from a leader proves nothing: applying may be paused by a full disk, or the leader may be deposed. A quarantined
-or stopped replica is never trusted, however recently it was confirmed.
+A message from the leader is not enough to confirm the replica. A full disk may keep the replica from applying entries,
+or that leader may have been replaced. A quarantined or stopped replica is never trusted, however recently it was
+confirmed.
 
-Hazard: the monotonic clock may stop while a machine is suspended. The replica is therefore also confirmed again if it
-is too old by the wall clock. A wall clock jump costs one confirmation.
+Hazard: the monotonic clock may stop while a machine is suspended, which would make an old confirmation look recent. A
+confirmation therefore also expires by the wall clock. If the wall clock jumps, that only causes one extra confirmation.
 """
 
 from __future__ import annotations

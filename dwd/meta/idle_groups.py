@@ -1,7 +1,8 @@
-"""Tracks the groups that a worker can skip, because it found no work there and nothing has changed since.
+"""Tracks the Raft groups that a background worker can skip, because it found no work there and they are unchanged.
 
-Checking a group takes a linearizable read, which wakes it from hibernation (`dwd.raft.host.hibernation`). New work
-changes the group's applied index, which this node knows locally.
+Checking a group for work takes a linearizable read, which wakes the group from hibernation
+(`dwd.raft.host.hibernation`). New work always changes the group's applied log index. This node can read that index
+locally, without waking the group.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The port for sending proposals and queries to other nodes. `dwd.meta.rpc` implements it with gRPC."""
+"""Defines the interface for sending proposals and queries to other nodes. `dwd.meta.rpc` implements it with gRPC."""
 
 from __future__ import annotations
 

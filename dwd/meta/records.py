@@ -1,6 +1,7 @@
 """Stores named values of one type in the control group, as JSON.
 
-Hazard: records outlive the daemon that wrote them. A type may only gain fields, and those need defaults.
+Hazard: a record may be read by another release than the one that wrote it. A stored type may therefore only gain
+fields, and each new field needs a default.
 """
 
 from __future__ import annotations

@@ -1,6 +1,8 @@
-"""Reads the current time of each shard's Raft log.
+"""Reads the current time of each shard, as given by the timestamps in its Raft log.
 
-Shards use this time to refuse blocks that were written too long ago. Unlike a wall clock, it never goes back.
+A shard uses this time to refuse new references to blocks that were written too long ago. Before an unreferenced
+(orphaned) block is deleted, this time shows that no shard can still accept it. Unlike a wall clock, the time never goes
+back.
 """
 
 from __future__ import annotations

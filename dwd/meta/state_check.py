@@ -1,7 +1,7 @@
-"""Checks the state of this node's replicas: reports their hashes, quarantines them, and keeps the results of scans.
+"""Checks this node's replicas for corruption: reports their state hashes, quarantines them, and keeps scan results.
 
-Every call refers to one replica of a group. A report about a replica that has since been replaced does not affect its
-successor.
+Every call names a replica ID as well as its group. If that replica has since been replaced, the call does not affect
+the new replica.
 """
 
 from __future__ import annotations

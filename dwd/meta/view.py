@@ -1,6 +1,6 @@
 """Reads this node's copy of the control group for authentication, routing and placement. The copy may be stale.
 
-Hazard: an isolated copy would accept revoked keys forever, so authentication also checks `dwd.meta.freshness`.
+Hazard: a disconnected node never learns of revoked keys, so authentication must also check `dwd.meta.freshness`.
 """
 
 from __future__ import annotations

@@ -1,13 +1,10 @@
 """Implements the job "upgrade.finalize", which activates the data formats of the running release.
 
 The cluster's active version decides which formats and commands the nodes may use. The job has three steps:
-
 1. It tests the migrations on copies of the data. A failure here changes nothing. The step is skipped if the job is
-forced, or if no rows would change.
-
+   forced, or if no rows would change.
 2. It raises the active version to that of the running release. From then on, the earlier release cannot run the
-cluster.
-
+   cluster.
 3. It migrates the metadata rows, at the rate that the argument `rows_per_second` sets.
 
 If an operator replaced the binaries manually, the job also records that upgrade, so that it can be rolled back. After a

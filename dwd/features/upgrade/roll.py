@@ -1,16 +1,12 @@
 """Implements the job "upgrade.roll", which moves every node to a new release while keeping a rollback possible.
 
 The job has four steps:
-
 1. It records a new upgrade under the next number, or takes over the upgrade that it resumes.
-
 2. It switches one node, the canary, to the new release.
-
 3. It monitors the canary for a while (the soak test). If the canary fails, it is rolled back and the job fails.
-`dwd.features.upgrade.core.canary` defines what counts as failure.
-
+   `dwd.features.upgrade.core.canary` defines what counts as failure.
 4. It switches the other nodes in waves, which are groups of nodes that restart together. If a node fails, the argument
-`on_failure` decides whether the upgrade stops or rolls back.
+   `on_failure` decides whether the upgrade stops or rolls back.
 
 `dwd.features.upgrade.core.arguments` defines the job's arguments. To resume an upgrade, pass `resume` with its number
 instead.

@@ -1,13 +1,10 @@
 """Implements the job "upgrade.rollback", which returns every node to the release that it ran before the newest upgrade.
 
 The job has three steps:
-
 1. It takes over the upgrade, and cancels any job that is still working on it.
-
 2. If the upgrade was finalized, it reverts the migrations and lowers the cluster's active version.
-
 3. It switches the nodes back. Nodes that are down or have failed come first. The others follow in waves, which are
-groups of nodes that restart together.
+   groups of nodes that restart together.
 
 The job takes no arguments. Data that was written since the upgrade is kept.
 """

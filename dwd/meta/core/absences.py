@@ -1,11 +1,13 @@
 """Stores node absences. An absence is an operator's notice that a node is in maintenance, is failed over, or must not
 lead any group.
 
-Each absence is a row among the settings of the control group, so every node reads it from memory:
+Each absence is stored as a row in the control group's settings. Every node caches those settings, so reading an absence
+needs no query:
 
     absence.KIND.NODE   {"seconds": 1800, "closed": false, "job": 0, "by": "ann", "reason": "", "asked_ms": ...}
 
-Invariant: an absence's duration counts from the row's log timestamp, not from the requesting node's clock.
+Invariant: an absence's duration counts from the timestamp of the Raft log entry that stored it, not from the requesting
+node's clock.
 """
 
 from __future__ import annotations
@@ -43,7 +45,8 @@ class AbsenceKind(StrEnum):
 class Notice:
     """The details of an absence. `seconds` is None if it is indefinite. `closed` means that clients are now refused.
 
-    `asked_ms` only tells two equal notices apart, so that removing the first cannot remove the second.
+    `asked_ms` is the time of the request. It only distinguishes two notices that are otherwise equal, so that a command
+    to remove the first cannot remove the second.
     """
 
     seconds: int | None = None

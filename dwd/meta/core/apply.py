@@ -1,14 +1,16 @@
 """Applies batches of decoded commands to one Raft group's database.
 
 Invariants:
-* what an entry does depends on the entry and the database alone, never on the batch it came in;
-* a command is fully validated before its first write; a later refusal is an InvariantViolation, which stops the
-  replica, as is a command of another kind of group;
-* commands follow the group's active version (dwd.meta.core.versions), never the binary's; a command from
-  a later version is refused before it can touch a missing table (dwd.meta.core.command_versions);
-* a repeated command gets the session's stored result, and is never executed again (dwd.meta.core.sessions);
-* refusals are stored in sessions and hashed, so their words never change (dwd.meta.core.stored_texts rewords them);
-* a closed shard changes no row, not even of a session: its successors have its results.
+* The effect of a log entry depends only on the entry and the database, never on how the entries were batched.
+* A command is fully validated before its first write. A refusal after a write is an InvariantViolation, which stops the
+  replica. A command meant for another kind of group is an InvariantViolation too.
+* A command's behavior depends on the group's active version (dwd.meta.core.versions), never on the binary. A command
+  from a later version is refused before it can touch a missing table (dwd.meta.core.command_versions).
+* A repeated command is never executed again. It gets the result stored in its client session (dwd.meta.core.sessions).
+* The error messages of refused commands must never change, because sessions store them and the state hash covers them.
+  dwd.meta.core.stored_texts rewords them for display.
+* A shard that was closed by a split or merge changes no row, not even in its session table. The shards that replaced it
+  have its stored results.
 """
 
 from __future__ import annotations

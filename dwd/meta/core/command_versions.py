@@ -1,8 +1,9 @@
-"""Declares which group version each command needs. This matters because a binary stops applying the log when it meets a
-command that it does not know.
+"""Declares which group version each command needs.
 
-A group reaches a version only when every node's binary knows that version and its commands. So proposers send
-nothing that a member might not know, and the group refuses commands whose tables it does not have yet.
+A binary stops applying the log when it meets a command that it does not know, so such a command must never be proposed.
+A group reaches a version only when every node's binary knows that version and its commands. Proposers therefore send
+only commands that every member knows. The group itself also refuses a command from a later version, because the tables
+for it do not exist yet.
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
-"""Finds diverged replicas by comparing the state hashes that they recorded at one checkpoint.
+"""Finds diverged replicas by comparing the state hashes that they recorded at one checkpoint in the log.
 
-A replica's hash is ignored if the replica is in quarantine, or if its scan found rows that differ from those written.
+A replica's hash is ignored if the replica is in quarantine, or if a scan of its database found corrupt rows.
 
-A hash is correct if more than half of all voters that store data recorded it. Voters that did not answer count toward
-the total, because they may have a different hash. So if only two voters store data, neither is ever declared wrong, and
-an operator must resolve their disagreement.
+A hash counts as correct if more than half of the voters that store data recorded it. Voters that did not answer count
+toward the total, because they may have a different hash. If only two voters store data and they disagree, neither has a
+majority. An operator must then decide which one is right.
 """
 
 from __future__ import annotations

@@ -1,17 +1,18 @@
 """Plans Raft leadership transfers so that every node leads about the same number of groups.
 
 Invariants:
-* leadership moves only to a voter that is as able to lead as the current leader, has the same priority and is not a
-  witness. Each leader reports which of its voters qualify;
-* nothing moves unless it narrows a difference of at least GAP groups between two nodes, so a balanced
-  cluster stays as it is;
-* a node that should not lead (drained, slow disk, wrong clock) transfers every group it can, and receives none;
-* once the group counts are balanced, a busy shard's leadership moves to a less loaded node. If needed, a quiet group
+* Leadership moves only to a voter that is as able to lead as the current leader, has the same priority and is not a
+  witness. Each leader reports which of its voters qualify.
+* A transfer to balance the counts must narrow a difference of at least GAP groups between two nodes. A balanced cluster
+  therefore stays as it is.
+* A node that should not lead (drained, slow disk, wrong clock) transfers every group it can, and receives none.
+* Once the group counts are balanced, a busy shard's leadership moves to a less loaded node. If needed, a quiet group
   moves the other way, so that the counts stay balanced.
 
-The largest surplus moves first, along the shortest chain of transfers. For example, n1 can relieve n3 only
-through n2 when no group has both among its voters. Source: this is balancing of unit jobs by augmenting paths (Harvey,
-Ladner, Lovász and Tamir 2006, "Semi-matchings for bipartite graphs and load balancing").
+The node that leads the most groups gives one up first, along the shortest chain of transfers. A chain is needed when no
+group has both nodes among its voters. For example, n3 passes one group to n2, and n2 passes another group to n1.
+Source: this is balancing of unit jobs by augmenting paths (Harvey, Ladner, Lovász and Tamir 2006, "Semi-matchings for
+bipartite graphs and load balancing").
 """
 
 from __future__ import annotations

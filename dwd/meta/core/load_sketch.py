@@ -1,9 +1,11 @@
-"""Summarizes a shard's operations in bounded memory: their number, the hottest keys, and a sample of keys.
+"""Summarizes a shard's operations in bounded memory: their number, the most used (hot) keys, and a sample of keys.
 
+Each hot key has an estimated `count` and a maximum `error`. For the sample, each operation draws a random number,
+`lot`.
 Invariants:
-* a listed key was used between `count - error` and `count` times, and any other key at most `floor` times;
-* `floor` is at most `operations / (HOT_KEYS + 1)`, even after sketches are merged;
-* the sample has the keys with the lowest random numbers (lots), so two samples merge into an unbiased one.
+* A hot key was used between `count - error` and `count` times. Any other key was used at most `LoadSketch.floor` times.
+* `floor` is at most `operations / (HOT_KEYS + 1)`, even after sketches are merged.
+* The sample keeps the keys with the lowest random numbers, so merging two samples gives an unbiased sample.
 
 Source: Metwally, Agrawal and El Abbadi 2005 (space-saving). Evicting keys in batches costs O(1) per operation, without
 that paper's linked lists. Agarwal et al. 2012, "Mergeable summaries", shows that merging keeps the bound.

@@ -3,14 +3,15 @@
 Invariants: a voter is removed only if the working voters still form a quorum afterward. Steps run one at a time, each
 after the previous one is applied.
 
-A replacement is one joint change, and voters join and leave in pairs where possible. An even number of voters tolerates
-no more failures than the odd number below it, and has one more member that can fail.
-
-A member that is merely down is not replaced, because it returns with its log. It is replaced (REPLACE_LOST) if its node
-reports the replica as missing or broken.
-
-A leader that is to lose its vote first transfers leadership. A drained node has no votes and no shards, but like every
-node it keeps a replica of the control group.
+The steps follow these rules:
+* A voter is replaced in a single joint-consensus change.
+* Voters join and leave in pairs where possible, to keep their number odd. An even number of voters tolerates no more
+  failures than the odd number below it, and has one more member that can fail.
+* A member that is merely down is not replaced, because it will return with its log. It is replaced (REPLACE_LOST) if
+  its node reports the replica as missing or broken.
+* A leader transfers its leadership before it loses its vote.
+* A drained node is not a voter in any group, and has no shard replicas. Like every node, it still keeps a replica of
+  the control group.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from dwd.raft.core.configuration_codec import MEMBERS_WITHOUT_RELAYS_MAX
 from dwd.raft.core.types import ChangeKind, Configuration, Member, MemberRole
 
 LOSSES_DEFAULT = 2
-"""The default number of failures M to tolerate. A group has 2·min(M, 2) + 1 voters."""
+"""The default number of node failures to tolerate. To tolerate M failures, a group has 2·min(M, 2) + 1 voters."""
 LOSSES_MAX = 2
 THREE_AND_TWO = "3+2"
 """The value of a shard's voters setting that selects five voters: three that store data, and two witnesses."""

@@ -1,8 +1,10 @@
 """Encodes a command's outcome, a Receipt or an error, for the session table and the wire.
 
-receipt  [0][index u64][stamp u64][existed u8][size i64][count i64][more u8]
-error    [1][dwd.base.wire]
-batch    [2][outcomes, as dwd.base.byte_lists]; never stored
+The first byte says which of three forms follows:
+
+    receipt  [0][index u64][stamp u64][existed u8][size i64][count i64][more u8]
+    error    [1][the error, encoded by dwd.base.wire]
+    batch    [2][the outcomes, encoded by dwd.base.byte_lists]; sent but never stored
 """
 
 from __future__ import annotations

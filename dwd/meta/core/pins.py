@@ -1,13 +1,17 @@
-"""Pins: Raft memberships that an operator chose. A pin overrides automatic placement until it is removed.
+"""Defines pins. A pin is a Raft group's membership as chosen by an operator, and it overrides automatic placement.
 
-A pin lists the nodes of one group with their roles. It is a setting of the control group: it outlives
-any leader, is changed by compare-and-swap, and is the membership worker's target. Operators and worker
-never conflict, since operators change the target and the worker alone takes the steps.
+A pin lists the nodes of one group with their roles, and applies until it is removed. It is stored as a setting in the
+control group, so it survives leader changes. The setting is changed by compare-and-swap:
 
-    raft.members.GROUP = "voter=ID,ID learner=ID witness=ID"      ids of nodes, 16 hex digits
+    raft.members.GROUP = "voter=ID,ID learner=ID witness=ID"      node IDs, 16 hex digits each
 
-A member whose log is gone is still replaced by a replica with a new ID on its node. A node that left the cluster is not
-included. Every other node is a learner of the control group, pinned or not.
+Operators change only this setting. The membership worker, a background task, then makes the actual Raft membership
+changes. The two therefore never conflict.
+
+Three rules apply despite a pin:
+* A member that has lost its log is replaced by a new replica, with a new ID, on the same node.
+* A node that has left the cluster is dropped from the group.
+* In the control group, every node that the pin does not list is a learner.
 """
 
 from __future__ import annotations

@@ -3,10 +3,10 @@
 The format is `[0][envelopes, as dwd.base.byte_lists]`, where each envelope is one encoded command. The zero byte
 identifies a batch: zero is not a valid protobuf tag, so no single command starts with it.
 
-The leader gives each command a log entry of its own, because rows and feeds are keyed by log index. So no log or
-database ever holds a batch.
-
-Invariant: whoever encodes a batch has checked its commands (`dwd.meta.admission`). No daemon decodes them on the way.
+The leader splits the batch and gives each command its own log entry. Database rows and change feeds are keyed by log
+index, so two commands cannot share an index. No log or database therefore ever holds a batch.
+Invariant: the process that encodes a batch must first validate its commands (`dwd.meta.admission`). The daemons that
+forward and propose the batch do not decode them.
 """
 
 from __future__ import annotations

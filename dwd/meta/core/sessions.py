@@ -1,8 +1,8 @@
-"""Client sessions, which make a command take effect once even if it is sent twice.
+"""Implements Raft client sessions, which make a command take effect once even if it is sent twice.
 
-A session stores the outcomes of its commands from sequence number `lowest` on. The client has received all earlier
-outcomes. Sessions live in memory and in one database row each, which is written once per batch. Results are encoded as
-`[count u32]`, then `[sequence u64][length u32][outcome]...` in sequence order.
+Each command carries `lowest`, the lowest sequence number whose outcome the client has not yet received. A session
+stores the outcomes from that number on. Sessions live in memory and in one database row each, which is written once per
+batch. Results are encoded as `[count u32]`, then `[sequence u64][length u32][outcome]...` in sequence order.
 
 A delayed registration must not recreate an evicted session, because its commands could then run again. So a
 registration carries a log index that the client knew when it chose the session ID. The registration is rejected if any
@@ -10,8 +10,8 @@ session was evicted after that index.
 
 Source: Ongaro's thesis, section 6.3. The thesis uses the registration's log index as the session ID. This module uses
 random IDs, because they stay distinct when two groups merge.
-
-Invariants: the rows depend only on the log entries, never on how they were batched. An evicted session never returns.
+Invariants: the stored sessions depend only on the log entries, never on how they were batched. An evicted session is
+never recreated.
 """
 
 from __future__ import annotations

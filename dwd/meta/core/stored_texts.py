@@ -1,10 +1,12 @@
 """Rewords stored error messages and events for display.
 
-Refusals are stored in session results, and events in their table. Both are part of the state hash, so replicas of two
-releases must write the same bytes. Their wording is therefore improved here, never where they are raised.
+The error of a refused command is stored in the client's session, and events are stored in the events table. Both are
+part of the state hash that replicas compare, so replicas of different releases must write the same bytes. To improve
+the wording, change it here, never in the code that creates the error or event.
 
-Each table maps a stored template to the one shown, and the first match wins. `{0}`, `{1}` and so on stand for any text.
-Invariant: nothing that applies a command calls this module.
+The mappings in this module translate a stored template to the template that is shown. The first match wins. `{0}`,
+`{1}` and so on stand for any text.
+Invariant: code that applies a command never calls this module, so reworded text is never stored.
 """
 
 from __future__ import annotations

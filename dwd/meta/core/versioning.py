@@ -1,7 +1,8 @@
 """Applies the commands that change a group's active version or migrate its rows.
 
-Invariant: a refusal depends only on the database, so it is the same on every replica. A failure that depends on the
-binary raises VersionRefused, which stops only this replica.
+Invariant: whether a command is refused depends only on the database, so all replicas decide alike. If instead this
+binary cannot apply the command, for example because it lacks the version, it raises VersionRefused. That stops this
+replica and does not affect the others.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ The canary fails if any of these is true:
 * One of its processes exited unexpectedly, even once.
 * Its error rate is over 1 %, and over 3 times that of its peers.
 * For some operation, its 90th percentile latency is 3 times that of its slowest peer, and also 25 ms higher.
-* Its memory keeps growing relative to its largest peer, and exceeds that peer's by both 25 % and 64 MiB.
+* Its memory keeps growing relative to its largest peer, and exceeds that peer's by 25 % plus 64 MiB.
 
 The canary and its peers are measured over the same period. High load, a slow disk elsewhere or faulty clients affect
 the peers too, so they do not fail the canary.

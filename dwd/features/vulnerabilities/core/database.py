@@ -1,11 +1,12 @@
-"""The offline database: a text file that is signed once and read in one pass.
+"""Reads and writes the offline advisory database, a signed text file that is read in one pass.
 
     dwd advisories 1
-    {"as_of_unix_ms": ..., "products": [...], "count": ..., "sha256": "...", "by_cpe_only": false}    the head
+    {"as_of_unix_ms": ..., "products": [...], "count": ..., "sha256": "...", "by_cpe_only": false}    the header
     SIGNATURE                  Ed25519 of the two lines above, in hex
-    SUBJECT <tab> ADVISORY     one line of JSON for each advisory; `sha256` is that of all these lines
+    SUBJECT <tab> ADVISORY     one line of JSON for each advisory; the header's `sha256` covers all these lines
 
-Invariants: nothing of the file is parsed before its signature and its hash have been checked.
+Invariant: the header is parsed only after the signature is verified, and the advisories only after the hash is
+verified.
 """
 
 from __future__ import annotations

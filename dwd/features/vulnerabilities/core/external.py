@@ -14,7 +14,7 @@ Word = Annotated[str, StringConstraints(pattern=r"^[!-~]{1,128}$")]
 
 
 class ExternalModel(BaseModel):
-    """The base class for third-party documents. It ignores fields that the model does not declare."""
+    """Passes over the fields that it does not name."""
 
     model_config = ConfigDict(frozen=True, defer_build=True)
 

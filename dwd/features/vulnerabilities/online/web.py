@@ -1,7 +1,8 @@
-"""Fetches documents from advisory services.
+"""Fetches documents from advisory services over HTTP.
 
-Their URLs come from the node's config file or dwctl's command line, never from an API call, so they may be private.
-Like pip-audit, this uses the environment's proxy. The address guard then sees only the proxy's address.
+The URLs come from the node's config file or dwctl's command line, never from an API call. They are therefore trusted,
+and may point to private addresses. Like pip-audit, this module uses the proxy that the environment names. With a proxy,
+dwd's check of outgoing addresses sees only the proxy's address, and not the final destination.
 """
 
 from __future__ import annotations

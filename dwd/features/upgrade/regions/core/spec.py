@@ -1,8 +1,10 @@
 """Parses the arguments of the job "upgrade.regions". Arguments of "upgrade.roll" are passed on to each region.
 
-regions   comma-separated names, in upgrade order; default: all
-hold      seconds for which each weight is held
-approve   comma-separated weights that need an approval, or "none"
+After its upgrade, a region gets its traffic back in steps. Each step is a weight, in percent of the usual traffic.
+
+    regions   comma-separated names, in upgrade order; default: all
+    hold      how many seconds the region stays at each weight
+    approve   comma-separated weights that need an operator's approval, or "none" for no approvals
 """
 
 from __future__ import annotations

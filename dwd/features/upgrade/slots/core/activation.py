@@ -1,15 +1,16 @@
-"""Tracks a release's health since its activation, and decides when the node falls back to the previous one.
+"""Tracks a release's health since its activation, and decides when the node falls back to the previous release.
 
-    order ----> PROBATION --- served long enough --------------> SETTLED
-                    | cannot load, never ready, or three crashes     ^
-                    v                                                |
-                RETURNED (the release before) --- ready -------------+
-                    | three crashes and never ready                  |
-                    +--- the release that was given up, for good ----+
+The activation record has one of three statuses:
+* PROBATION: the release was just activated. Once it has served long enough, it becomes SETTLED. If it cannot load,
+  never becomes ready, or crashes three times, the node falls back.
+* RETURNED: the node has fallen back to the previous release. Once that release is ready, it becomes SETTLED. If it
+  crashes three times without becoming ready, the node goes back to the release that failed first, as SETTLED.
+* SETTLED: the release counts as stable, and the node never falls back from it.
 
-The last step is for a cluster that was finalized during the probation: the previous release then refuses the data.
+The second fallback is needed if the cluster's upgrade was finalized during the probation. The previous release then
+refuses the data, so only the new release can run.
 
-Hazard: the activation record is a file that supervisors of two releases read. It may only gain fields.
+Hazard: the activation record is a file that supervisors of both releases read. It may only gain fields.
 """
 
 from __future__ import annotations
