@@ -74,7 +74,7 @@ _OUTSIDE_METADATA = (
 They may act on a node's memory, Raft itself, other regions or other servers. None of these checks the lease.
 """
 _VOTED_ON = ("Admin/DeleteObject", "Browsing/", "BucketRegions/", "Bulk/", "Conflicts/")
-"""Methods that other regions also execute if the bucket is strongly consistent."""
+"""Methods that other regions also execute for strongly consistent buckets. The job's lease cannot fence those calls."""
 V = TypeVar("V")
 
 LOOK_SECONDS_MIN = 0.02
