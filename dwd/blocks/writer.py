@@ -1,18 +1,17 @@
 """Writes all fragments of a block in parallel, and returns once each is durable on a device that meets the policy.
 
-A destination that is down, fails, or is slower than the others is replaced by a device that has no other fragment
-of the block (`dwd.blocks.placement.core.substitutes`). The row records this as a hand-off. A write is slow after four
-times the device's p99, but only once half of the fragments are stored: if all devices are slow, more writes would not
-help.
-If there is no replacement, the write fails with NoPlacement, and the store retries it with a scheme of fewer fragments
-(`dwd.blocks.store`). A slow device without a replacement fails the write once it has taken several times as long as
-the others.
+If a device is down, fails or is slow, its fragment goes to a substitute (`dwd.blocks.placement.core.substitutes`). The
+block's metadata row records this as a hand-off. A write counts as slow after four times the device's p99 latency, but
+only once half of the fragments are stored. If all devices are slow, more writes would not help.
 
-`WriteRules` selects the devices, and whether the block may be under-replicated (`short`). Then fragments that only
-unreachable devices could take are omitted, and the row marks them as missing. A full device counts as reachable.
+Without a substitute, the write raises NoPlacement, and `dwd.blocks.store` retries with a scheme of fewer fragments. If
+the device is merely slow, this happens only after it has taken several times as long as the others.
 
-Invariants: no device has two fragments of one block; every acknowledged block survives one more loss;
-fragments that a failed or hedged write may have left are recorded in `Leftovers`.
+`WriteRules.short` allows an under-replicated block. Fragments that only unreachable devices could store are then
+omitted, and the row marks them as missing. A full device counts as reachable, so it allows no such omission.
+
+Invariants: no device has two fragments of one block. Every acknowledged block survives one more loss. Fragments that a
+failed or hedged write may have left behind are recorded in `Leftovers`.
 """
 
 from __future__ import annotations

@@ -1,5 +1,5 @@
-"""Operating one region: draining nodes, splitting shards, meeting survival goals, and failing over.
+"""Operates one region: drains nodes, splits shards, checks fault tolerance goals, and performs failovers.
 
-An operator's request enters as a job, such as `decommission.drain`. Automatic changes begin in
+An operator's request runs as a job, such as those in `decommission.drain`. Automatic changes begin in
 `sharding.balancer_worker` and `survival.autopilot`.
 """

@@ -1,24 +1,21 @@
-"""A device: a marked and locked directory on a disk, with its volumes and a reserve of free space.
+"""A device: a directory on one disk that stores fragments in append-only files (volumes). It contains:
 
-Layout of the directory:
-
-    dwd-device.json    the marker (dwd.blocks.devices.marker): without it nothing is ever written
-    lock               flocked by the daemon that uses it
-    volumes/           volume-0000000001 ...
-    index.sqlite       a cache of the volumes, rebuilt when lost or damaged
-    fence.json         which layouts are too old (dwd.blocks.devices.fence)
+    dwd-device.json    marks the directory as a device; nothing is written without it (dwd.blocks.devices.marker)
+    lock               locked with flock by the daemon that uses the device
+    volumes/           the volumes: volume-0000000001 ...
+    index.sqlite       the location of each fragment; rebuilt from the volumes if it is lost or damaged
+    fence.json         the oldest layout that writes may use (dwd.blocks.devices.fence)
     scrub.json         scrub progress (dwd.blocks.devices.scrubber)
 
-Faults and their effects:
-
-    a sync or a write fails            FAILED: nobody knows what the disk holds; nothing is written until a restart
-    reads fail at READ_ERRORS_MAX places   FAILED; until then, unreadable fragments count as corrupt and are repaired
-    no descriptors or memory left      Busy: the request is refused, but is not a device error
-    the marker is missing or changed   FAILED, until the directory is back
-    the file system takes no writes    READ_ONLY: reads go on
-    the index is damaged               REBUILDING from the volumes, then OPEN again
-    the disk is full                   client writes stop at the reserve, and repair writes later; reads, deletes
-                                       and compaction go on
+The device handles faults as follows:
+* A write or sync fails: the disk's contents are uncertain, so the device is FAILED until a restart.
+* A read fails: the fragment counts as corrupt and is repaired. At READ_ERRORS_MAX such fragments, the device is FAILED.
+* File descriptors or memory run out: the request is refused with Busy. This does not count as a device error.
+* dwd-device.json is missing or changed: the device is FAILED until the original directory is back.
+* The file system refuses writes: the device becomes READ_ONLY, and reads continue.
+* The index is damaged: the device is REBUILDING until the index is rebuilt, and then OPEN again.
+* The disk fills up: client writes stop when only the reserved space is left. Repair may use part of that reserve.
+  Reads, deletes and compaction continue.
 """
 
 from __future__ import annotations
@@ -199,8 +196,10 @@ class Device:
         await self._run_append(self._require_writable().delete_copies([(copy.key, copy.copy) for copy in copies]))
 
     async def delete_leftovers(self, keys: Sequence[FragmentKey]) -> None:
-        """Deletes the given fragments, except any that repair wrote. The device tracks at most REPAIRED_MAX repaired
-        fragments. At that limit nothing is deleted, and the given fragments become orphans.
+        """Deletes the given fragments, except any that repair wrote.
+
+        The device remembers at most REPAIRED_MAX repaired fragments. At that limit it cannot tell which fragments
+        repair wrote, so it deletes nothing. The sweep for orphaned fragments removes them later.
         """
         if len(self._repaired) < REPAIRED_MAX:
             await self.delete([key for key in keys if key not in self._repaired])

@@ -1,6 +1,7 @@
-"""Runs the queued repairs, most urgent first, and records the damage that reads report in the block rows.
+"""Runs the queued repairs, most urgent first. Also marks the fragments that reads found damaged as missing.
 
-A failed repair is deferred with a reason and retried later. It never blocks others. Every attempt is in the repair log.
+A failed repair is deferred with a reason and retried later, so it never blocks other repairs. Every attempt is recorded
+in the repair log.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Scans one page of a shard's block rows: counts the blocks, queues their repairs and advances their layout epochs."""
+"""Scans one page of a shard's block metadata rows, counts the blocks by health, and queues their repairs.
+
+If a block's fragments already match the newest layout, the scan just updates the layout epoch (version) in its row.
+"""
 
 from __future__ import annotations
 

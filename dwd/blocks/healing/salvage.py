@@ -1,10 +1,12 @@
-"""Recovers unreadable blocks from fragments that still exist on a device but are no longer in the block's row.
+"""Recovers unreadable blocks from fragments that still exist on a device, but that the metadata no longer lists.
 
-A disk that returns has such fragments, if they were marked missing or were rebuilt elsewhere while it was away.
+A disk that comes back after an outage has such fragments, if they were marked missing or rebuilt elsewhere meanwhile.
 
-Invariant: a row changes only if the block was unreadable, and the whole block has been read and verified through the
-new row. This is the only case in which a row starts to name an existing copy. Should the orphan sweep delete that copy
-at the same moment, the block is no worse off than it was.
+Invariant: a block's metadata row changes only if the block was unreadable. The whole block must first be read and
+verified from the new locations.
+
+Ordinary repair never reuses an unlisted copy, because the orphan sweep may be about to delete it. Salvage is the only
+exception. If the sweep does delete the copy, the block is unreadable again, which is no worse than before.
 """
 
 from __future__ import annotations

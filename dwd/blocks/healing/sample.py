@@ -1,7 +1,8 @@
 """Verifies a random sample of blocks end to end during each scrub period.
 
-It fetches all fragments, decodes the block from parity, checks its checksum, and compares each fragment with a fresh
-encoding. A scrub shows only that each fragment is intact. This shows that together they form the block.
+For each block, the worker fetches all fragments, decodes the block from parity, and verifies the block's checksum. It
+then compares each fragment with a fresh encoding. A scrub shows only that each fragment is intact. This check shows
+that the fragments together form the block.
 """
 
 from __future__ import annotations

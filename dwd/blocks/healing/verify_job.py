@@ -1,7 +1,7 @@
-"""The `cluster.verify` job checks with the devices that every expected fragment exists.
+"""The `cluster.verify` job asks the devices whether every expected fragment exists.
 
-Missing and corrupt fragments are reported to repair immediately. The cursor holds the next page's position and the
-counts so far, so another runner can resume without counting anything twice.
+Missing and corrupt fragments are reported to repair immediately. The job's saved cursor holds both the next page's
+position and the counts so far. Another node can therefore resume the job without counting anything twice.
 """
 
 from __future__ import annotations

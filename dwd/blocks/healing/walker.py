@@ -1,13 +1,16 @@
-"""Schedules the scans of block rows in the shards that this node leads. The scans find repairs and count blocks.
+"""Schedules the scans of block metadata rows in the shards that this node leads.
 
-    pass       reads                                     runs
-    count      the rows marked for repair; all rows      when the cluster changes, and after a rest when rows change
-               during an outage, a move or a conversion
-    marked     the rows marked for repair                beside and between counts of all rows
-    refill     the same rows as the count                after the queue overflowed, only as fast as the queue drains
-    presence   all rows                                  daily, and after a device returns
+The scans count blocks by health and find those that need repair. A row is *marked for repair* if the row itself shows a
+problem, such as a missing fragment. There are four kinds of scan (pass):
+* count: runs when the cluster changes, and after a pause when rows change. It reads only the marked rows, except during
+  an outage, a layout change or a conversion, when it reads all rows.
+* marked: reads the marked rows. It runs during and between counts of all rows, so new damage need not wait for them.
+* refill: reads the same rows as the count, to queue the repairs that did not fit in the queue. It advances only as fast
+  as the queue drains.
+* presence: reads all rows, and asks the devices whether they have the fragments. It runs daily, and after a device
+  returns. A small shard does this check as part of its count.
 
-A small shard checks presence as part of its count. Every change of the control state wakes the worker.
+Every change of the control group's state wakes the worker.
 """
 
 from __future__ import annotations

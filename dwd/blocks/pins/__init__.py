@@ -1,1 +1,1 @@
-"""Pins keep the blocks that running downloads need from being deleted."""
+"""Keeps garbage collection from deleting the blocks that running downloads still need. Such blocks are *pinned*."""

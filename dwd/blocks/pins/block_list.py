@@ -1,4 +1,7 @@
-"""A compressed copy of a large object's block list, so that a read can go on after the shard has removed the list."""
+"""Keeps a compressed copy of a large object's block list in memory while the object is being read.
+
+If the object is deleted, its metadata shard removes the list. The copy lets a running read finish anyway.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Asks all nodes which blocks they have pinned, and decides how long to wait for an unresponsive node."""
+"""Asks all nodes which blocks their running reads need (pins), and decides how long to wait for a silent node."""
 
 from __future__ import annotations
 

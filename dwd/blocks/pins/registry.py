@@ -1,8 +1,10 @@
-"""The pins of one process: the blocks that its running reads need.
+"""Tracks the pins of one process. A pin protects the blocks that a running read needs from garbage collection.
 
-A pin is only an entry in memory. All other work is done when a shard's leader has garbage and queries the pins.
+A pin is only an entry in memory, so it costs a read no I/O. Before a shard's leader deletes blocks, it asks every node
+for its pins.
 
-Hazard: a read must add its pin within the collector's delay after it has read the object's row.
+Hazard: garbage collection waits only for a fixed delay before it deletes an unreferenced block. A read must add its pin
+within that delay after reading the object's metadata, or its blocks may already be gone.
 """
 
 from __future__ import annotations

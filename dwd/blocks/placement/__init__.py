@@ -1,5 +1,6 @@
-"""Placement: decides which device stores which fragment, under which profile.
+"""Placement: decides which device stores which fragment, and which redundancy profile a block uses.
 
-It computes versioned layouts from members and policies, in memory. Calls enter through `core.placement` and
-`policies`, and only return values. `dwd.blocks.devices` and `dwd.blocks` read and write the fragments.
+The package computes layouts, which are versioned tables that assign blocks to devices. The entry points are
+`core.placement` and `policies`, which only compute values in memory. `dwd.blocks.devices` and `dwd.blocks` read and
+write the fragments.
 """

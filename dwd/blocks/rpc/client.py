@@ -1,12 +1,12 @@
 """Sends fragment requests to other nodes on long-lived streams that many callers share.
 
-Client requests and background work (repair, verification, deletion) have separate streams and budgets, so neither
-delays the other. Large payloads also have their own stream, which avoids head-of-line blocking. A separate call per
-request would cost each side about a millisecond more.
+A separate RPC per request would cost each side about a millisecond more. Client requests and background work (repair,
+verification, deletion) have separate streams and memory budgets, so neither delays the other. Large payloads also have
+their own stream, which avoids head-of-line blocking.
 
-A broken stream fails its pending requests with `Unavailable`, and the next request opens a new one. All requests are
-safe to resend. If a route change ended the stream, this module resends them itself. Otherwise changing all routes would
-look like losing all devices.
+A broken stream fails its pending requests with `Unavailable`, and the next request opens a new stream. A stream also
+ends when the network route to its node changes. In that case this module resends the requests, which is safe for all of
+them. Otherwise, changing the routes to all nodes at once would look like the loss of all devices.
 """
 
 from __future__ import annotations

@@ -1,8 +1,10 @@
 """Serves streams of fragment requests for this node's devices.
 
-Invariants: each request in a message is executed and answered separately, under its own purpose. Puts with the same
-device and purpose share an append, but fail independently. Background requests are read only as the memory budget
-allows. Responses are produced only as fast as the peer accepts them.
+Invariants:
+* Each request in a message is executed and answered separately, at its own priority (`Purpose`).
+* Puts with the same device and priority are written in one append, but fail independently.
+* Background requests are read from the stream only as the memory budget allows.
+* Responses are produced only as fast as the peer accepts them.
 """
 
 from __future__ import annotations

@@ -1,30 +1,32 @@
-"""Encodes fragment requests and responses in a custom binary format. Protobuf is not used, because its parsers copy
-every payload.
+"""Encodes fragment requests and responses in a custom binary format.
 
-Service dwd.blocks.v1.Fragments, identity serializers:
+Protobuf is not used, because its parsers copy every payload. The gRPC service dwd.blocks.v1.Fragments passes raw bytes,
+and has two streaming methods:
+* Exchange carries batches of requests, and returns batches of responses in any order.
+* Lane offers a bulk socket (dwd.net.rpc.bulk), which then carries the same batches.
 
-    Exchange   stream  batches of requests -> batches of responses, in any order
-    Lane       stream  offers a bulk socket (dwd.net.rpc.bulk), which then carries the same
-    batch      entries, as dwd.net.rpc.exchange.core.batches has them, each a request or a response
+dwd.net.rpc.exchange.core.batches defines the format of a batch. Each of its entries is one request or one response.
 
-Request (big-endian): [op u8][device u64][milliseconds left u32] then
+Integers are big-endian. A request starts with [op u8][device u64][milliseconds left u32]. The rest depends on the op:
 
     PUT        [purpose u8][layout epoch u64][block (16)][index u8][head length u32] head, content
     GET        [block (16)][index u8][offset u32][length u32][purpose u8], and one more byte if it is traced
     DELETE     keys of 17 bytes: block, index
     LEFTOVERS  keys of 17 bytes
-    COPIES     { block (16), index u8, copy u64 }
+    COPIES     entries { block (16), index u8, copy u64 }
     HELD       [verify u8] blocks of 16 bytes
-    PURGE      [order u64] names of buckets, with a line feed between two
+    PURGE      [order u64] bucket names, separated by line feeds
 
-Response: [status u8] then: 1 an error as dwd.base.wire has it; 0 and for
+A response starts with [status u8]. Status 1 is followed by an error, encoded by dwd.base.wire. Status 0 means success,
+and the rest depends on the op:
 
-    PUT        [microseconds u32] that the device took; an earlier daemon leaves them out
+    PUT        [microseconds u32] that the device took; older releases omit this field
     GET        [head length u32] head, content
-    HELD       entries { block (16), index u8, length u32, sound u8: 0 no, 1 yes, 2 not looked at, copy u64 }
+    HELD       entries { block (16), index u8, length u32, sound u8: 0 no, 1 yes, 2 not checked, copy u64 }
     PURGE      [volumes left u32]
 
-A traced GET is answered with status 2: [microseconds u32], then as above. An earlier daemon answers it with status 0.
+A traced GET is answered with status 2, then [microseconds u32] that the device took, and then the usual GET response.
+Older releases answer it with status 0.
 """
 
 from __future__ import annotations

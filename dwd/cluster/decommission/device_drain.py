@@ -1,8 +1,10 @@
-"""The jobs "device.drain" and "device.undrain". A drain empties a device, which serves reads meanwhile. Canceling or
-undraining returns it to service. The drain has two steps:
+"""The jobs "device.drain" and "device.undrain".
 
-    stop giving it anything new   marks it as draining, so new layouts exclude it
-    move its data                 waits until no block has a fragment on the device
+A drain moves all data off a device, which keeps serving reads meanwhile. Canceling the drain, or running an undrain,
+returns the device to service. The drain has two steps:
+
+1. "stop giving it anything new" marks the device as draining, so new layouts exclude it.
+2. "move its data" waits until no block has a fragment on the device.
 """
 
 from __future__ import annotations

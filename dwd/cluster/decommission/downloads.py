@@ -1,6 +1,7 @@
 """Delays a drain or retirement while downloads of deleted objects still read from the departing devices.
 
-Repair does not move the blocks of deleted objects to other devices.
+A download can continue after its object is deleted. Repair does not move the blocks of deleted objects, so such a
+download could fail if the devices were removed.
 """
 
 from __future__ import annotations

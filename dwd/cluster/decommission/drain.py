@@ -1,10 +1,12 @@
-"""The jobs "node.drain" and "node.undrain". A drain moves all voters and data off a node, which keeps serving clients.
-An undrain reverses that. The drain has these steps:
+"""The jobs "node.drain" and "node.undrain".
 
-    stop giving it anything new   marks it DRAINING, which excludes it from voting and from new layouts
-    move its replicas             waits until its Raft replicas have moved to other nodes
-    move its data                 waits until no block has a fragment on the node
-    note that it is drained       marks it DRAINED, after which it can be removed or undrained
+A drain moves all Raft voters and data off a node, which keeps serving clients. An undrain returns the node to service.
+The drain has these steps:
+
+1. "stop giving it anything new" marks the node DRAINING, which excludes it from voting and from new layouts.
+2. "move its replicas" waits until the node's Raft replicas have moved to other nodes.
+3. "move its data" waits until no block has a fragment on the node.
+4. "note that it is drained" marks the node DRAINED, after which it can be removed or undrained.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Shared steps of node jobs. They wait for Raft replicas and data to leave a node, and report progress and blockers.
 
-Each group's leader moves its members (`meta.membership`), and shard leaders move the data. The control group's leader
-changes the layout (`blocks.layout`). If operators manage layouts, the job changes the layout itself.
+Background workers do the actual moving. Each Raft group's leader moves that group's members (`meta.membership`), and
+shard leaders move the data. The control group's leader computes a layout without the node (`blocks.layout`). If layouts
+are managed manually, the job applies that layout itself.
 """
 
 from __future__ import annotations

@@ -1,12 +1,12 @@
 """The job "node.replace", which moves an old node's data to a new node and removes the old one. Its steps are:
 
-stop giving it anything new   marks the old node DRAINING; a dead node's devices become LOST
-give its places away          applies a layout in which the new node's devices take the old ones' slots, if they
-                              have no slots yet, so that nothing else moves
-move its replicas             waits until no group has a voter on the old node
-move its data                 waits until the data has moved, or is rebuilt if the old node is dead
-remove it                     removes the old node, as "node.remove" does
-forget its replicas           waits until no group has any member on the old node
+1. "stop giving it anything new" marks the old node DRAINING. If that node is dead, its devices become LOST.
+2. "give its places away" applies a layout in which the new node's devices take the positions of the old devices, so
+that no other data moves. This applies only to new devices that are not in the layout yet.
+3. "move its replicas" waits until no Raft group has a voter on the old node.
+4. "move its data" waits until the data has moved, or has been rebuilt if the old node is dead.
+5. "remove it" removes the old node, as "node.remove" does.
+6. "forget its replicas" waits until no Raft group has any member on the old node.
 """
 
 from __future__ import annotations

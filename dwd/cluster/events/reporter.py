@@ -1,9 +1,9 @@
 """Sends this node's events to the control group, one at a time.
 
-Invariant: all nodes together send the control group about EVENTS_PER_SECOND events at most, whatever happens to them.
-Between sends, each source aggregates its observations. Its memory use is bounded by the number of groups.
-
-Hazard: what a node has not sent yet is lost when it stops.
+Invariant: all nodes together send at most about EVENTS_PER_SECOND events per second, however much happens. Each node
+pauses between events, in proportion to the number of nodes. During the pause, each event source aggregates what it
+observes, in memory that is bounded by the number of Raft groups.
+Hazard: events that a node has not sent yet are lost when the node stops.
 """
 
 from __future__ import annotations

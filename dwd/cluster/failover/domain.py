@@ -1,12 +1,16 @@
 """The jobs "failover.node" and "failover.zone", which prepare nodes for shutdown or return them to service.
 
-    check again                 repeats the safety checks, now that no older failover is running
-    leave the load balancers    the nodes report not ready, campaign last, and close connections after a response
-    hand over what it leads     transfers leaderships until the nodes lead no group
-    stop client traffic         refuses new requests after the drain time, and waits for those in progress
-    verify                      runs the safety checks a last time; only then may the nodes be shut down
+A failover has these steps:
 
-The nodes keep their votes and their data throughout, so nothing is copied. Canceling returns them to service.
+1. "check again" repeats the safety checks, once no older failover is running.
+2. "leave the load balancers" makes the nodes report that they are not ready, and close each connection after a
+response. They also become the last to campaign in Raft elections.
+3. "hand over what it leads" transfers leaderships until the nodes lead no Raft group.
+4. "stop client traffic" refuses new requests after the drain time, and waits for the requests in progress.
+5. "verify" runs the safety checks a last time. Only then may the nodes be shut down.
+
+The nodes remain Raft voters and keep their data throughout, so nothing is copied. Canceling the job returns them to
+service.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""The job "failover.leader", which transfers the leadership of one group, or of all groups that a node leads.
+"""The job "failover.leader", which transfers the leadership of one Raft group, or of all groups that a node leads.
 
-The node goes on serving. After handing over all groups it gets no leadership for RELIEF_SECONDS, because the balancer
-would otherwise undo the failover at once.
+The node keeps serving clients. After it has handed over all its groups, it gets no new leadership for RELIEF_SECONDS.
+Otherwise the leader balancer would move the leaderships back at once.
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
 """Transfers Raft leaderships for a failover job, and measures how long each group is interrupted.
 
 The measurement starts just before the transfer is requested, and ends when the group answers a linearizable read. A new
-leader answers only after its first commit. The result is an upper bound. Client requests wait during that time, but do
-not fail.
+leader answers such a read only after its first commit, so the result is an upper bound. Client requests wait during
+that time, but do not fail.
 
-Hazard: a transfer is not fenced by the job's lease. A late request from a former job runner can move a leadership
-again, but does no other harm.
+Hazard: a transfer does not check that the requesting node still runs the job. If another node has taken over the job, a
+late request from the former node can move a leadership again. It does no other harm.
 """
 
 from __future__ import annotations

@@ -2,8 +2,9 @@
 
 Once per measurement window, the worker polls the shards and starts the job that `ShardBalancer` chooses.
 
-Before the job starts, its keys are charged to the daily budget by compare-and-swap. Two leaders therefore never both
-start a job. If the leader dies between the charge and the start, only some budget is wasted.
+A daily budget limits how many keys such jobs may move. Before a job starts, its keys are deducted from the budget by
+compare-and-swap. If an old and a new leader both try to start a job, only one of them therefore succeeds. If the leader
+dies between the deduction and the start, the only harm is some wasted budget.
 """
 
 from __future__ import annotations

@@ -1,11 +1,12 @@
 """Releases claims on blocks that no shard uses any more (`dwd.meta.core.shard.resharding.foreign`).
 
-A claim keeps a block alive in the shard that owns it while other shards refer to it. When a shard drops its references
-to such a block, it queries all shards of the bucket. If none uses the block, the owner ends the claim. Otherwise a
-shard that uses the block makes the same check later. Every step may be repeated.
+After a split, objects in one shard can refer to a block that another shard owns. A *claim* keeps the owner from
+deleting such a block. When a shard drops its references to the block, it asks all shards of the bucket whether they use
+it. If none does, it tells the owner to end the claim. Otherwise, a shard that still uses the block makes the same check
+when it drops its own references. Every step is safe to repeat.
 
-Invariant: the queried shards and the owner come from the same shard map. A shard that has since been split or merged
-rejects the request.
+Invariant: the queried shards and the owner are taken from the same shard map. A shard that has since been split or
+merged rejects the request, so an outdated map cannot hide a user of the block.
 """
 
 from __future__ import annotations

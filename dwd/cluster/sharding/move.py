@@ -1,12 +1,11 @@
 """The job "shard.move", which moves one replica of a shard to another node while the shard keeps serving.
 
-The job sets a pin, which is an explicit list of the shard's members. The shard's leader applies it like any pin
-(`dwd.meta.core.membership`). It adds a learner, lets it catch up, changes the voters by joint consensus, and removes
-the old replica. The job then restores automatic placement.
+The job sets a *pin*, which is an explicit list of the shard's members that overrides automatic placement. The shard's
+leader then changes its membership to match (`dwd.meta.core.membership`). The leader adds a learner, lets it catch up,
+changes the voters by joint consensus, and removes the old replica. The job then restores automatic placement.
 
 Invariant: the job changes the pin only by compare-and-swap. If an operator sets a pin meanwhile, that pin stays and the
 job fails.
-
 Invariant: the previous pin is restored if the job is canceled or its target becomes unavailable.
 """
 

@@ -1,13 +1,16 @@
-"""Carries out a split or merge on each voter.
+"""Carries out a shard split or merge on each Raft voter.
 
-The voter copies the old shards (parents). Once they are closed, it creates the new shards (children).
+Each voter copies the old shards (parents). The parents are then *closed*: they permanently reject all requests, so
+their rows no longer change. The voter then creates the new shards (children) from its copies.
 
-The job only decides when the first parent closes. This worker does the rest, so requests never wait for the job.
+The split or merge job only decides when the first parent closes. This worker does the rest, so client requests never
+wait for the job.
 
 Invariants:
-* only replicas that were voters of the first parent when it closed create a child, once each, keeping their ids;
-* a child enters the shard map only after its first commit, so a majority of its voters has its rows by then;
-* a parent is dropped only when its children are in the shard map, and the other voters have had time to create them.
+* Only replicas that were voters of the first parent when it closed create a child. Each does so once, and keeps its
+  replica id.
+* A child enters the shard map only after its first commit, so a majority of its voters has its rows by then.
+* A parent is dropped only when its children are in the shard map, and the other voters have had time to create them.
 """
 
 from __future__ import annotations

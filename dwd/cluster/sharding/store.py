@@ -1,4 +1,7 @@
-"""Stores the balancer's decisions, budget and seasonal loads in the control group, so that they outlast a leader."""
+"""Stores the shard balancer's state in the control group, so that it survives a change of leader.
+
+The state consists of past decisions, the daily budget of moved keys, and each shard's daily and weekly load patterns.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""Fault tolerance: the cost of one more failure, the survival goals of buckets, maintenance, and autopilot.
+"""Assesses and maintains the cluster's fault tolerance.
 
-Queries enter through `assessor.Assessor`. Changes enter through `maintenance` and `autopilot`.
+`assessor.Assessor` computes the effect of one more failure, and checks that each bucket meets its survival goal.
+`maintenance` manages planned node downtime, and `autopilot` removes nodes that stay down.
 """

@@ -1,6 +1,7 @@
-"""Takes read-only snapshots of the cluster, and checks survival goals against them.
+"""Takes read-only snapshots of the cluster, and checks the buckets' survival goals against them.
 
-It also works during an outage. The snapshot then omits the nodes and shards that time out, and shows these gaps.
+A survival goal names the kind of failure domain, such as a zone, whose loss a bucket must survive. The assessor also
+works during an outage. The snapshot then omits the nodes and shards that time out, and records that they are missing.
 """
 
 from __future__ import annotations

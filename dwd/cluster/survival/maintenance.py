@@ -1,7 +1,7 @@
-"""Starts and ends node maintenance, and removes expired maintenance notices.
+"""Starts and ends node maintenance, which is recorded as a notice in the control group. Also removes expired notices.
 
-Maintenance expires by the clock, without any worker running. Its notice is kept while the node is down, because
-autopilot's grace period starts when the maintenance ends.
+A notice has an end time, so maintenance ends on time even if no worker runs. An expired notice is kept while its node
+is down. Autopilot, which removes dead nodes, needs that end time because its grace period starts when maintenance ends.
 """
 
 from __future__ import annotations

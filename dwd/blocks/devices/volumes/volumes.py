@@ -1,12 +1,13 @@
-"""Appends, reads and deletes fragments in the volumes of one device.
+"""Appends, reads and deletes fragments in the volumes (append-only files) of one device.
 
-Appends of all callers share batches and syncs (dwd.runtime.journal). Deleting appends a tombstone; the bytes go when
-compaction moves the rest of their volume to the end. The overlay holds index changes in memory until a flush.
+Concurrent appends are written and synced in batches (dwd.runtime.journal). A deletion only appends a tombstone, and
+compaction frees the space later. Index changes are kept in an in-memory map, the *overlay*, until they are flushed.
 
 Invariants:
-* the overlay is newer than the index table, and both hold only durable changes (but deletions show immediately);
-* a deleted fragment can reappear only when the index is rebuilt, and is then an orphan.
-Threads: methods are called on the event loop; file and index work runs on `pool`.
+* An overlay entry is newer than the index's entry for the same fragment.
+* A write becomes visible only once it is durable. A deletion becomes visible immediately.
+* A deleted fragment can reappear only when the index is rebuilt. It is then an orphan, which no block references.
+  Threads: methods are called on the event loop. File and index operations run on `pool`.
 """
 
 from __future__ import annotations

@@ -1,9 +1,12 @@
-"""Decides what a block needs from its row, the newest layout and device health. Every leader gets the same result.
+"""Decides which repair or move a block needs, from its metadata row, the newest layout and device health.
 
-Terms: a fragment is *away* while its device is not up. A block is *degraded* while a fragment is away, missing or
-handed off, *at risk* while losing one more domain would make it unreadable, and *exposed* when it is both.
+The decision uses no other input, so every shard leader gets the same result. This module uses these terms:
+* A fragment is *away* while its device is not up.
+* A block is *degraded* while a fragment is away, missing, or handed off to a substitute device.
+* A block is *at risk* while losing one more failure domain would make it unreadable.
+* A block is *exposed* while it is both degraded and at risk.
 
-The domain is the node. If the layout never tolerated the loss of a node, it is the device
+The failure domain is the node. If the layout never tolerated the loss of a node, the failure domain is the device
 (`dwd.blocks.placement.core.substitutes`).
 """
 

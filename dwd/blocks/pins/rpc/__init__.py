@@ -1,1 +1,1 @@
-"""Queries about pins between nodes."""
+"""Lets a node ask other nodes which blocks their running reads need (pins)."""

@@ -1,4 +1,4 @@
-"""Both ends of the gRPC service dwd.blocks.v1.Pins."""
+"""The client and server of the gRPC service dwd.blocks.v1.Pins, which reports the blocks that running reads need."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """Chooses the redundancy profile for a bucket's blocks, either as requested or by `auto`, and explains the choice.
 
-`auto` asks two questions.
+`auto` chooses in two steps.
 
-1. How many losses must be survived? By customer tier and criticality:
+1. It looks up how many losses a block must survive, by customer tier and the bucket's criticality:
 
        tier            low   normal   high   critical
        individual       1      1       2        2
@@ -11,8 +11,9 @@
        high-stakes      3      3       4        4
        hyperscale       2      4       4        4
 
-2. Which profile survives them most cheaply on the failure domains at hand? Domains are nodes; on a cluster of one
-   node its devices. The choice is the column's last row for which there are enough domains:
+2. It picks the cheapest profile that survives that many losses on the available failure domains. The domains are
+   the nodes, or the devices if there is only one node. Each entry below gives a minimum number of domains and a
+   profile. The choice is the last entry in the column for which the cluster has enough domains:
 
        survives 1         survives 2         survives 3         survives 4
         1  none            1  none            1  none            1  none
@@ -27,16 +28,18 @@
                                                                 12  rs-8-4
                                                                 20  rs-16-4 *
 
-   * for the tier hyperscale only: wide stripes cost least to keep and most to rebuild.
+   * for the tier hyperscale only: wide stripes use the least space, but cost the most to rebuild.
 
-   Every row keeps accepting writes that survive one more loss while one of at least three domains is down, or two of
-   at least six. Where there are several zones, and the tier is enterprise or above or the criticality high or
-   above, only rows whose block also survives the loss of a zone are considered, if there is one.
-   A survival goal likewise limits the choice to the rows that meet it.
+Every entry keeps accepting writes while one of at least three domains is down, or two of at least six. Those writes
+still survive one more loss.
 
-When too few devices take data for a profile, equivalent profiles are tried in order: they survive as many losses
-with fewer fragments, which costs more space and is just as durable. Only then, and only when the bucket allows it,
-weaker ones follow, which use plain replicas. A fallback is never a single copy.
+In a cluster with several zones, `auto` can also consider the loss of a zone. It does so for the tier enterprise and
+above, and for the criticality high and above. It then chooses among the entries that survive the loss of a zone, if
+there are any. A bucket's survival goal likewise limits the choice to the entries that meet the goal.
+
+If too few devices accept data for a profile, equivalent profiles are tried in order. They survive as many losses with
+fewer fragments, so they are just as durable but use more space. Weaker profiles with plain replicas are tried last, and
+only if the bucket allows that. A fallback is never a single copy.
 """
 
 from __future__ import annotations

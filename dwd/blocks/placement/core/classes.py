@@ -1,13 +1,11 @@
 """Maps S3 storage classes to redundancy policies, on a cluster whose disks are all alike.
 
-All S3 class names are accepted, and every class can be read immediately. A class decides how blocks survive
-losses, and at what price:
+All S3 class names are accepted, and every class can be read immediately. The class only affects redundancy:
+* STANDARD uses the bucket's policy.
+* REDUCED_REDUNDANCY is stored like data of low criticality.
+* All other classes survive as many losses as the bucket's policy promises, with the profile that uses the least space.
 
-    STANDARD              as the bucket's policy says
-    REDUCED_REDUNDANCY    as data of low criticality
-    all others            survives as much as the bucket's policy promises, in the form that costs least to keep
-
-An operator may give any class but STANDARD a profile of its own.
+An operator may assign a specific profile to any class except STANDARD.
 Source: AWS PutObject (x-amz-storage-class).
 """
 

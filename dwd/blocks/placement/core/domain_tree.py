@@ -1,16 +1,16 @@
-"""Builds a layout's tree of failure domains, and computes each domain's limit and share.
+"""Builds a layout's tree of failure domains, and computes how many fragments each domain may and should hold.
 
-Each partition has a list of devices, and a slot is one entry of such a list. A domain's limit is how many entries of
-one list it may hold. Its share is how many of all slots it should hold.
+The tree has the levels root > zone > rack > node > device.
 
-    root > zone > rack > node > device
+A layout gives each partition an ordered list of devices. A *slot* is one entry of such a list, and its *rank* is its
+position in the list. A block with n fragments uses the first n entries. Two sets of numbers control placement:
+* `levels[n]` of a domain is a limit. It is how many entries the domain's fullest child gets if n entries are spread
+  evenly. No child may hold more, so every prefix of every list is spread as evenly as the cluster's shape allows.
+* `targets[rank]` of a device is its share. It is how many slots the device should hold in ranks 0 to `rank` of all
+  partitions. The share is proportional to the device's weight, as far as the limits allow.
 
-Two numbers control placement (a rank is a position in a device list):
-* `levels[n]` of a domain: what its fullest child gets if n list entries are spread evenly. No child holds more, so
-  every prefix of every list is spread as well as the cluster's shape allows;
-* `targets[rank]` of a device: the slots (over all partitions, ranks 0..rank) that are its share by weight, bounded by
-  what the levels let its domains hold. They are exact for the prefixes that profiles in use read and write; between
-  those they are interpolated: exact targets at every prefix would move data needlessly where domains are uneven.
+Targets are exact only for the fragment counts of the profiles in use, and are interpolated in between. Exact targets at
+every rank would move data needlessly where domains have unequal sizes.
 """
 
 from __future__ import annotations

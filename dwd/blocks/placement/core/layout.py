@@ -1,22 +1,24 @@
 """Defines the layout, which assigns blocks to devices, and its encoding. A layout's epoch is its version number.
 
-The first two random bytes of a block's id are its placement bits. A layout cuts their range into equal partitions
-(1,024 at first; split later as the cluster grows) and names for each an ordered list of devices: fragment i of a
-block lives on device i of its partition's list. Every prefix of a list is spread over failure domains as well as the
-cluster allows, so one list serves profiles of any width, and its remaining devices are the first handoff targets.
-With fewer devices than fragments the list wraps around, so some devices hold several.
+The first two random bytes of a block's id determine its partition. A layout divides the range of those bytes into equal
+partitions. There are 1,024 at first, and they are split as the cluster grows. Each partition has an ordered list of
+devices, and fragment i of a block is stored on device i of that list.
 
-Encoded form (big-endian), version 2:
+Every prefix of a list is spread over failure domains as evenly as the cluster allows. One list therefore serves
+profiles with any number of fragments. The remaining devices of the list are the preferred substitutes when a device is
+unavailable. With fewer devices than fragments the list wraps around, so some devices hold several fragments.
+
+Version 2 has the following big-endian encoding. A *place* is a node with its zone and rack.
 
     [magic "DWLY"][version u8][epoch u64][partitions u32][width u8][devices u16][places u16]
     places x { [node u64][zone: u8 length, UTF-8][rack: u8 length, UTF-8] }
     devices x { [device u64][weight u32][index into the places u16] }
     partitions x width x [index into the device table: u8 up to 256 devices, else u16]
-    [crc32 u32 of all before]
+    [crc32 u32 of all preceding bytes]
 
-Version 1 had no places (each device carried node, zone and rack) and indexes of 16 bits; it is still read.
+Version 1 can still be read. It stores the node, zone and rack with each device, and always uses 16-bit indexes.
 
-Invariants: a list never names a device twice; all lists are `width` long; the table is sorted by device id.
+Invariants: a list never names a device twice. Every list has `width` entries. The device table is sorted by device id.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Computes how the loss of one more failure domain affects blocks that are placed according to a layout.
 
-Invariants: a device that is down counts as lost once, whichever domain is also lost. The worst partition decides.
+Results are for the partition that loses the most fragments.
+Invariant: a fragment on a device that is already down is counted only once, even if that device's domain fails too.
 """
 
 from __future__ import annotations

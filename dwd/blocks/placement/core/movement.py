@@ -1,15 +1,15 @@
 """Computes how much data a layout change moves, and the failure tolerance before, during and after the move.
 
-A block moves atomically: its row changes once all its fragments are written and read back
-(`dwd.blocks.healing.repair`). So "during" the move, each block has either its old or its new placement. Fragments stay
-behind only while their target device rejects writes. "At worst" covers that case with the worst mix of old and new
-locations, whichever devices stall and whenever they do.
+A block moves atomically: its metadata changes once all its fragments are written and read back
+(`dwd.blocks.healing.repair`). So `during` the move, each block has either its old or its new placement. The exception
+is a fragment whose target device rejects writes, which stays where it was. `at_worst` covers that case. It assumes the
+worst mix of old and new locations, whichever devices reject writes and whenever they do.
 
 Tolerance is the number of arbitrary zones, racks, nodes or devices that can fail together while every block stays
 readable. The worst partition determines it.
 
-Finding the f domains that hold the most fragments is the maximum coverage problem. The sum of the f largest domains is
-an upper bound, and combinations are enumerated only if that bound is inconclusive.
+Finding the f domains that together hold the most fragments is the maximum coverage problem, which is NP-hard. The sum
+of the f largest domains gives a cheap upper bound. Combinations are enumerated only if that bound is inconclusive.
 """
 
 from __future__ import annotations

@@ -1,10 +1,14 @@
 """Creates a layout from a set of devices, keeping as much of the previous layout as possible.
 
-`planner` fills each partition's list of devices. `domain_tree` computes each device's share and limit.
+A layout gives each partition an ordered list of devices, and a *slot* is one entry of such a list. `planner` fills the
+lists. `domain_tree` computes how many slots each device should and may hold.
 
-Invariants: deterministic in its arguments; for every prefix of every list, the most loaded domain of each level holds
-as little as its capacity forces; no device twice in a list while another device is unused. For the prefixes `held_for`
-every device's share is within 2 % of its weight from 100 slots on, as far as the failure domains allow it.
+Invariants:
+* The same arguments always give the same layout.
+* Every prefix of every list is spread over zones, racks and nodes as evenly as their sizes allow.
+* No list contains a device twice while another device is unused.
+* For each fragment count in `held_for`, a device gets its weighted share of the slots to within 2%. This applies to
+  shares of at least 100 slots, as far as the failure domains allow.
 """
 
 from __future__ import annotations

@@ -1,18 +1,16 @@
 """Assigns each partition an ordered list of devices, filling all lists one position (rank) at a time.
 
-A slot is one position in one list. A device's share is the number of slots that it should hold.
-Every prefix of a list stays spread over failure domains, balanced and, if possible, unchanged.
+A slot is one position in one list. A device's share is the number of slots that it should hold. Every prefix of a list
+stays spread over failure domains, balanced and, if possible, unchanged. Each rank is filled in three steps:
 
-For each rank:
-1. a slot keeps the device it had wherever the failure domains allow it;
-2. an open slot takes the device it prefers (weighted rendezvous over nodes, then over the node's devices) of those that
-   are below their share, favoring one that displaces no later entry of the list;
-3. slots are reassigned one at a time, to devices below their share and away from devices above it. If no direct move
-   is possible, slots shift along the shortest chain of devices.
+1. Each slot keeps its previous device, wherever the failure domains allow that.
+2. Each empty slot gets a device that is below its share. Devices are ranked by weighted rendezvous hashing, first over
+nodes and then over the node's devices. A device is favored if it forces no later entry of the list to move.
+3. Slots are reassigned one at a time, to devices below their share and away from devices above it. If no direct move is
+possible, slots shift along the shortest chain of devices.
 
 A device is within its share when it holds between floor(0.99 x target) and ceil(1.01 x target) slots. This 1% tolerance
 keeps rounding from moving data. It is half of the 2% that `placement` guarantees.
-
 Source: rendezvous hashing, Thaler & Ravishankar 1998; weights after Schindelhauer & Schomaker 2005; the chains are
 augmenting paths of a bipartite flow (Ford & Fulkerson 1956).
 """

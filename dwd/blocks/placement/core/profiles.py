@@ -1,11 +1,13 @@
-"""Fault-tolerance profiles: how a block becomes fragments, what that costs and what it survives.
+"""Defines redundancy profiles: how a block is split into fragments, the space this takes, and the losses it survives.
 
-A *profile* is what a bucket asks for; a *scheme* is what one block was really stored as (`StoredBlock.profile`).
-They differ where a name is an alias (standard -> rs-6-3, raid6-4 -> rs-4-2), where `auto` chooses, and for small
-blocks: below `SMALL_BLOCK_BYTES` a Reed-Solomon profile stores M+1 copies, which survive the same losses with half
-the messages to write and one to read.
-`dwd.blocks.placement.core.choice` resolves a bucket's policy to a profile.
-A block that is in a remote tier has that tier's scheme, and no fragments: nothing of it is on this cluster's devices.
+A *profile* is what a bucket asks for. A *scheme* is how one block is actually stored (`StoredBlock.profile`). The two
+differ in these cases:
+* The profile's name is an alias, such as standard for rs-6-3, or raid6-4 for rs-4-2.
+* The profile is `auto`, which `dwd.blocks.placement.core.choice` resolves.
+* The block is smaller than `SMALL_BLOCK_BYTES`. A Reed-Solomon profile with M parity fragments then stores M+1 copies.
+  They survive the same losses, but a write needs about half as many messages, and a read only one.
+* The block is in a remote tier (another S3 server). Its scheme names that tier, and it has no fragments on this
+  cluster's devices.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Remote tiers: locations on other S3 servers that store the blocks of a storage class.
 
-A tier is written REMOTE/BUCKET or REMOTE/BUCKET/PREFIX. Its scheme, "depot-" and 16 hex digits, derives only from that
-text. Block rows store the scheme, and a cluster setting of that name stores the text. So a scheme always means the same
+A tier's location is written as REMOTE/BUCKET or REMOTE/BUCKET/PREFIX. A block's metadata stores a short name for it
+instead, in place of a redundancy scheme. This scheme name is "depot-" and 16 hex digits, derived only from the
+location. A cluster setting with the scheme's name stores the location. A scheme name therefore always means the same
 location, and two operators cannot define it differently.
 """
 

@@ -1,8 +1,8 @@
 """Finds the reasons to reject a layout change, and the warnings to show before it is confirmed.
 
-A profile guarantees to survive as many device failures as it has parity fragments. With too few nodes, it survives
-fewer node failures. A change is rejected if it lowers device or node tolerance below both the guarantee and the current
-value. Lower zone or rack tolerance causes only a warning.
+A redundancy profile guarantees to survive as many device failures as it has parity fragments. With too few nodes, it
+survives fewer node failures. A change is rejected if it lowers the number of tolerated device or node failures, and the
+new number is below that guarantee. Lower tolerance of zone or rack failures causes only a warning.
 """
 
 from __future__ import annotations

@@ -1,14 +1,12 @@
 """Chooses a substitute device for a fragment whose assigned device cannot store it.
 
 Two rules hold for every block that is written, moved or repaired:
+* No two fragments of a block share a device, so the loss of one device never costs more than one fragment.
+* A write that used a substitute, or omitted a fragment, must still survive the loss of any one node. In a very small
+  cluster, even the layout's own placement cannot survive that. The write must then survive the loss of any one device.
 
-* no two fragments of a block share a device: the loss of one device costs one fragment, whatever else is wrong;
-* a write that used a substitute, or could not place every fragment, must still survive the loss of any one further
-  failure domain. The domain is the node; where the cluster is so small that not even the layout's own places survive a
-  node, it is the device.
-
-Invariants: `survives_one_more_loss` considers the final locations of all the block's fragments; nodes with the fewest
-fragments are taken first.
+Invariants: `survives_one_more_loss` considers the final locations of all the block's fragments. Substitutes are taken
+first from the nodes that have the fewest of the block's fragments.
 """
 
 from __future__ import annotations

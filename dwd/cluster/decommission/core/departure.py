@@ -1,8 +1,12 @@
-"""Predicts the effects of a node leaving: where its votes and data go, and whether that is safe.
+"""Predicts the effects of a node leaving: where its Raft voters and data go, and whether that is safe.
 
-A departure is refused if it breaks a survival goal or needs more space than is free. It is also refused if it lowers
-the promised tolerance of node, device or voter failures, or ends the tolerance of a zone failure. `--force` overrides
-these refusals, but not those that would block the job forever, such as members pinned to the node.
+A departure is refused if it would:
+* break a bucket's survival goal, or need more space than is free;
+* lower the promised tolerance of node, device or voter failures;
+* leave the cluster unable to survive a zone failure that it survives now.
+
+`--force` overrides these refusals. It does not override a problem that would block the job forever, such as a Raft
+member that an operator has pinned to the node.
 """
 
 from __future__ import annotations

@@ -1,13 +1,15 @@
-"""Proves that the rest of the cluster can carry on while some nodes are switched off.
+"""Checks that the rest of the cluster can keep working while some nodes are switched off.
 
 Nodes that are already failed over count as off, because operators may shut them down at any time.
 
-    proof                                    when it fails
-    a node is left to serve clients          refused
-    every group keeps a quorum and a leader  refused
-    every stored block stays readable        refused
-    every bucket takes writes                refused, unless forced
-    every block lies where its layout says   refused, unless forced
+A failover is always refused unless:
+* a node is left to serve clients;
+* every Raft group keeps a quorum and a leader;
+* every stored block stays readable.
+
+Two more conditions must hold, but `--force` overrides them:
+* Every bucket still accepts writes.
+* Every block is stored where its layout says. The readability check assumes this.
 """
 
 from __future__ import annotations

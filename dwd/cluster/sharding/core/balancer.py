@@ -1,11 +1,13 @@
-"""Chooses at most one shard split, merge or move per window.
+"""Chooses at most one shard split, merge or move per measurement window.
 
 Splits have priority, starting with the most overloaded shard. Merges come next, then moves.
 
 Invariants:
-* nothing starts while another shard job is live, within the minimum gap, or beyond the daily budget;
-* a boundary between buckets, which is only made when the cluster is created, is never merged away;
-* an action that is deferred for the same reason as before produces no second decision.
+* No job starts while another shard job is unfinished, too soon after the last change, or beyond the daily budget of
+  moved keys.
+* A shard boundary that lies between buckets is never removed by a merge. Such boundaries are made only when the cluster
+  is created.
+* If an action is deferred for the same reason as before, the decision is not recorded again.
 """
 
 from __future__ import annotations

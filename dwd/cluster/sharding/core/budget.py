@@ -1,6 +1,7 @@
 """Tracks the cluster's automatic shard changes: when the last one happened, and how many keys moved.
 
-Times are compared by absolute difference, so a leader whose clock was days ahead does not block changes for days.
+A former leader whose clock was days ahead may have stored times that lie in the future. Times are compared by their
+absolute difference, so such a time does not block changes for days.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""The sharding modes and their criteria. The docs and `dwctl shard mode explain` show this same table."""
+"""Defines the modes of automatic sharding, and when each mode splits and merges shards.
+
+The documentation and `dwctl shard mode explain` show the values in `CRITERIA`.
+"""
 
 from __future__ import annotations
 

@@ -1,11 +1,11 @@
 """Forecasts one shard's operations per second, and tracks the forecast error.
 
-The method is Holt-Winters smoothing on two time scales. The level and trend are updated in every window. The daily and
-weekly patterns (seasons) are updated separately, every 15 minutes. Otherwise the fast-moving level would absorb each
-pattern before it could be learned.
+The method is Holt-Winters smoothing on two time scales. The level and trend are updated in every measurement window.
+The daily and weekly patterns (seasons) are updated separately, every 15 minutes. Otherwise the fast-moving level would
+absorb each pattern before it could be learned.
 
-The seasons are additive in the logarithm of the load, so they stay valid for both halves of a split shard.
-
+The seasons are additive in the logarithm of the load, so they describe relative changes. They therefore stay valid for
+both halves of a split shard, although each half has less load.
 Source: Holt 1957 and Winters 1960; Taylor 2003, "Short-term electricity demand forecasting using double seasonal
 exponential smoothing", in its error-correction form.
 """

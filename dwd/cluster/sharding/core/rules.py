@@ -1,4 +1,4 @@
-"""The settings of sharding, and the rules that follow from them and the mode."""
+"""Defines the settings of automatic sharding, and computes the split limits from them and the sharding mode."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Evaluates a snapshot of the cluster. This package does no I/O."""
+"""Computes the cluster's fault tolerance from a snapshot of its state. This package does no I/O."""

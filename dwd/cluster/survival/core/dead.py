@@ -1,4 +1,4 @@
-"""Decides which dead nodes autopilot may try to remove. The removal's plan can still refuse."""
+"""Decides which dead nodes autopilot may try to remove. The removal job's own safety checks can still refuse."""
 
 from __future__ import annotations
 

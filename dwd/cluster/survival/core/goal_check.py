@@ -1,7 +1,7 @@
-"""Checks a survival goal when it is set, using only this node's copy of the control group.
+"""Checks that a bucket's survival goal is achievable when it is set, using only the local control group replica.
 
-The check assumes the desired voters, with every node up. So neither a failed node nor a membership change in progress
-affects whether a goal is accepted.
+The check assumes that every node is up, and that every Raft group has its desired voters. So neither a failed node nor
+a membership change in progress affects whether a goal is accepted.
 """
 
 from __future__ import annotations

@@ -1,10 +1,12 @@
-"""Checks whether a bucket's survival goal is met.
+"""Checks whether a bucket meets its survival goal, which is to survive the loss of one failure domain, such as a zone.
+
+A goal is in one of three states:
 
     not kept   the bucket would not survive the loss of some failure domain, even with everything up
     at risk    it would survive that loss once everything is up and repaired, but not now
     kept       it would survive the loss of any one failure domain now
 
-Data and metadata both count: an object is of no use without the quorum of its shard and of the control group.
+Both data and metadata must survive. An object can be used only while its shard and the control group have a quorum.
 """
 
 from __future__ import annotations

@@ -2,8 +2,8 @@
 
 All domains of a level, such as all racks, are evaluated together. That takes one pass over the Raft groups, and one
 pass over the layout's partitions per stripe width. The work therefore does not grow with the number of domains queried.
-
-Hazard: blocks are assumed to be placed according to their layout. `BlockCounts.list_caveats` reports the exceptions.
+Hazard: the analysis assumes that every block is stored where its layout says. Blocks with missing or misplaced
+fragments may survive less, and `BlockCounts.list_caveats` reports them.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The interface through which the outbox uses channels."""
+"""The interface through which the alert engine lists channels and sends its queued notifications."""
 
 from __future__ import annotations
 

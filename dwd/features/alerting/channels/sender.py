@@ -1,4 +1,4 @@
-"""Sends notifications through channels, one attempt at a time. The outbox handles retries."""
+"""Sends notifications through channels, one attempt at a time. The caller handles retries."""
 
 from __future__ import annotations
 

@@ -1,9 +1,9 @@
-"""Delivers the notifications in the outbox. It runs on the leader of the control group.
+"""Delivers the notifications in the outbox, the stored queue of unsent messages. It runs on the control group's leader.
 
-Each channel has at most one attempt in progress, in its own task. So a channel that hangs blocks no other.
+Each channel has at most one attempt in progress, in its own task. So a channel that hangs blocks no other channel.
 
-Hazard: a leader may die after a vendor accepted a message, but before that is recorded. Its successor then sends the
-message again, with the same dedup key and the same delivery id.
+Hazard: a leader may die after a vendor accepted a message, but before that is recorded. The next leader then sends the
+message again. The repeat has the same deduplication key and delivery id, so the receiver can recognize it.
 """
 
 from __future__ import annotations

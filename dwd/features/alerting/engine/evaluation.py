@@ -1,7 +1,7 @@
-"""Evaluates the rules on the control group's leader, and stores the resulting changes.
+"""Evaluates the alert rules on the control group's leader, and stores the resulting changes.
 
 A leader writes a fencing token (`Tenure`) before it reads any metrics. Its changes are refused once another node has
-written one. So a stalled leader cannot act on outdated results.
+written a newer token. So a stalled former leader cannot act on outdated results.
 """
 
 from __future__ import annotations

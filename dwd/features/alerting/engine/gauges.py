@@ -1,4 +1,4 @@
-"""The engine's own metrics. Only the node that evaluates reports them."""
+"""Exports metrics about alerts and their delivery. Only the node that evaluates the rules reports them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Implements the ports of `QuorumLossNotifier`: this node's view of the control group, and the outage file."""
+"""Implements the two interfaces that `QuorumLossNotifier` needs to report a loss of the control group's quorum.
+
+`ControlQuorum` is this node's view of the quorum. `OutageFile` remembers an outage across a restart.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""Defines a channel: its destination, and the alerts that it receives.
+"""Defines a notification channel: its destination, and the alerts that it receives.
 
-Hazard: channels are stored in the control group. These types may only gain fields, and those need defaults.
+Hazard: these types are stored in the control group, so existing records must stay readable. Fields may only be added,
+and each new field needs a default.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Defines notifications and the outcomes of sending them.
 
-Hazard: the outbox stores notifications in the control group. These types may only gain fields, and those need defaults.
+Hazard: queued notifications are stored in the control group, so existing records must stay readable. Fields may only be
+added, and each new field needs a default.
 """
 
 from __future__ import annotations

@@ -18,7 +18,7 @@ TITLE_MAX = 256
 DESCRIPTION_MAX = 4_096
 FIELD_MAX = 1_024
 FOOTER_MAX = 256
-"""Text size limits. Together, the four stay below Discord's maximum of 6,000 characters per embed."""
+"""The size limit of the footer. With the three limits above, an embed stays below Discord's 6,000 characters."""
 _COLOURS = {Severity.CRITICAL: 0xD32F2F, Severity.WARNING: 0xF9A825, Severity.INFO: 0x1976D2}
 _GREEN, _GREY = 0x2E7D32, 0x757575
 _ESCAPES = str.maketrans({mark: f"\\{mark}" for mark in "\\*_~`|<>[]#@"})

@@ -1,8 +1,9 @@
-"""Builds OpsGenie requests. The dedup key is used as the OpsGenie alias.
+"""Builds OpsGenie requests. An incident's deduplication key is used as the OpsGenie alias.
 
 A notification without an incident, such as a report, becomes an alert of the lowest priority.
 
-Hazard: OpsGenie answers 202 before it acts. It does not tell dwd of a team or a schedule that does not exist.
+Hazard: OpsGenie answers 202 before it processes a request. A delivery therefore looks successful even if it names a
+team or schedule that does not exist.
 Source: Atlassian, "Alert API" and "Heartbeat API" of OpsGenie.
 """
 
