@@ -27,7 +27,8 @@ def read_claim(claims: Claims, name: str) -> tuple[str, ...]:
 def list_session_claims(claims: Claims) -> tuple[tuple[str, tuple[str, ...]], ...]:
     """Returns the claims to store in a session.
 
-    An unverified address is stored under both UNVERIFIED_EMAIL and `email`, so that dwd 1.2 nodes apply a Deny to it.
+    An unverified email address is stored under UNVERIFIED_EMAIL, and also under `email`. Nodes that run dwd 1.2 know
+    only `email`, and must still apply Deny statements that name the address.
     """
     session_claims = {name: values for name in sorted(CLAIMS) if (values := _read_texts(claims, name))}
     if "email" in session_claims and not read_claim(claims, "email"):

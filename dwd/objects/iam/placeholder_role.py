@@ -1,4 +1,7 @@
-"""Recognizes the RoleArn that MinIO's clients send only because their SDK requires one."""
+"""Recognizes a dummy RoleArn in an AssumeRole request.
+
+MinIO ignores that parameter, but SDKs require it. Clients written for MinIO therefore send an arbitrary value.
+"""
 
 from __future__ import annotations
 

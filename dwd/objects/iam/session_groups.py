@@ -1,8 +1,8 @@
 """Shortens a session's list of OIDC groups when the full list does not fit into a session token.
 
-Invariant: each condition on `jwt:groups` gives the same result for the kept groups as for the full list. The session
-lists the conditions for which this was verified. Any other such condition denies the request
-(`Condition.is_satisfied`).
+Invariant: shortening never grants more access. The groups are chosen so that each existing policy condition on
+`jwt:groups` gives the same result as with the full list. The session records which conditions those were. If a request
+later meets any other condition on `jwt:groups`, it is denied (`Condition.is_satisfied`).
 """
 
 from __future__ import annotations

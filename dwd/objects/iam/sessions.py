@@ -2,9 +2,9 @@
 
     token = base64url(format: 1 byte | id of the sealing key: 20 | salt: 16 | AES-256-GCM of the deflated JSON)
 
-The sealing key is an access key of the disabled user STS_USER. So regions share it, and backups and rotations of the
-keyring cover it. Each token is encrypted under a key of its own, which is derived with HKDF from that secret, the salt
-and the session's access key id.
+The sealing key is the secret that protects all tokens. It is stored as an access key of the disabled user STS_USER.
+Like any access key, it is therefore shared between regions, backed up, and covered by keyring rotations. Each token is
+encrypted with its own key, which HKDF derives from the sealing key, the salt and the session's access key id.
 """
 
 from __future__ import annotations

@@ -1,5 +1,6 @@
-"""Executes the due lifecycle actions from one page of a scan. The shard checks each version again when it applies the
-command.
+"""Executes the lifecycle actions that were found due in one page of a bucket scan.
+
+An object may change after it was scanned, so the shard checks each version again when it applies the command.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Expires restored copies of archived objects, which moves the objects back to their storage class.
 
-It also completes moves that were deferred because a backup held the blocks (`dwd.meta.core.shard.deferred_moves`).
+It also retries storage class changes that skipped some blocks because a backup still used them
+(`dwd.meta.core.shard.deferred_moves`).
 """
 
 from __future__ import annotations

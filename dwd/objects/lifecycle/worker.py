@@ -147,10 +147,11 @@ class LifecycleWorker:
         return due_scans
 
     def _has_current_replica(self, bucket: str) -> bool:
-        """Returns whether this region has a complete and current replica of the bucket.
+        """Returns whether this region has a complete and current replica of the bucket. Only then may it apply rules.
 
         A region that dropped the bucket or runs on outdated disks has stale objects. Lifecycle actions on those objects
-        would replicate to other regions. A partial replica would remove delete markers that hide versions elsewhere.
+        would replicate to other regions. A region with only part of the bucket could remove a delete marker that still
+        hides versions in another region.
         """
         view = self._meta.view
         federation = view.federation()

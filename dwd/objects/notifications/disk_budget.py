@@ -1,7 +1,7 @@
 """Limits a shard's outbox, its queue of undelivered events, to what the disks of all its replicas can hold.
 
-A node with too little free space for full outboxes reports its free space in a record of the control group. Shard
-leaders read these records.
+If a node's disk could not hold its outboxes at their maximum size, the node reports its free space. The report is a
+record in the control group. Shard leaders read these records, and lower the size limits of their outboxes.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ from dwd.meta.records import Records
 
 KIND = "notifying.room"
 RESERVES = 2
-"""The disk space that outboxes leave free, as a multiple of the disk reserve.
+"""The disk space that outboxes leave free, as a multiple of the space that the node reserves on its disk.
 
-The margin is needed because audited requests fail once only the reserve is left.
+The margin is needed because audited requests fail once only the reserved space is left.
 """
 DISK_BYTES_PER_BYTE = 2
 """The disk bytes needed per byte of events, allowing for partly empty SQLite pages."""

@@ -1,9 +1,9 @@
 """Sends events to one webhook from the shards' change feeds.
 
-The feed is used for changes made before a shard had an outbox, which is its queue of undelivered events.
-
-As in release 1.1, the webhook has a cursor in each shard's feed. The feed keeps only the latest state of a key, and
-nothing about requests.
+Events normally come from a shard's outbox, which is its queue of undelivered events. Release 1.1 had no outboxes, so
+changes made before a shard got its outbox are read from the change feed instead. The webhook has a cursor in each
+shard's feed. These events are less complete: the feed keeps only the latest state of a key, and nothing about the
+request.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ PAGE = 200
 KEPT_SECONDS = 60.0
 """The longest interval between cursor saves, even if no rule matched.
 
-The cursor must not fall behind the oldest deletion that the shard retains.
+A shard's feed forgets old deletions. A saved cursor that is older than those would look like lost events.
 """
 
 _log = structlog.get_logger("dwd.notifying")

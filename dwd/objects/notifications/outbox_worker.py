@@ -1,7 +1,8 @@
-"""Enforces outbox size limits in the shards that this node leads, and syncs their notification rules.
+"""Maintains the outboxes (queues of undelivered events) of the shards that this node leads.
 
-A request that changes rules sends them to the shards itself. This worker does so after an upgrade or a restore, and
-after a request that failed halfway.
+It enforces their size limits, and keeps each shard's copy of the notification rules up to date. Normally, the request
+that changes the rules also sends them to the shards. This worker catches the other cases: an upgrade, a restore, or a
+request that failed halfway.
 """
 
 from __future__ import annotations

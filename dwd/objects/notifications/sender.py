@@ -169,7 +169,8 @@ class Sender:
     def _filter_permitted(self, bucket: str, events: list[ObjectEvent]) -> list[ObjectEvent]:
         """Drops events that could reveal a new bucket owner's objects to the former owner.
 
-        A shard may briefly keep the former owner's rules.
+        After the owner changes, a shard may briefly keep the former owner's rules, and create events for that owner's
+        webhook.
         """
         if (row := self._meta.view.bucket(bucket)) is None:
             return events

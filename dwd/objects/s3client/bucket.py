@@ -330,7 +330,7 @@ class HttpBucket:
     async def _probe_features(self, key: str) -> Features:
         """Detects the server's features by writing a test object in the folder of `key`.
 
-        A policy may allow this key but deny the probe's object. The features are then assumed.
+        A policy may allow `key` but deny the test object. Each feature is then assumed to work until it is rejected.
         """
         if not self._probe_refused:
             try:
@@ -354,8 +354,8 @@ class HttpBucket:
     async def _open_as_stored(self, request: Request) -> aiohttp.ClientResponse:
         """Opens an object with its stored encoding.
 
-        Accepts gzip only once the server is seen to decompress the object. Other servers would compress their response
-        if gzip were accepted.
+        If the server decompressed the object, the request is repeated with gzip accepted. The first request does not
+        accept gzip, because other servers would then compress their response.
         """
         response = await self.executor.open(request)
         headers = lowercase_headers(response.headers)

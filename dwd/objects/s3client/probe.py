@@ -1,7 +1,7 @@
 """Detects a server's optional S3 features by writing one small test object, which is deleted afterwards.
 
-A real test is needed: Garage accepts conditional headers but ignores them, and Ceph 16 refuses a quoted ETag. The
-result applies to only one bucket, because Ceph 16 ignores conditional headers in versioned buckets.
+A real test is needed, because servers differ. Garage accepts conditional headers but ignores them, and Ceph 16 refuses
+a quoted ETag. Each bucket is tested separately, because Ceph 16 ignores conditional headers only in versioned buckets.
 """
 
 from __future__ import annotations

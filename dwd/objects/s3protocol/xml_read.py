@@ -1,14 +1,12 @@
 """Parses untrusted S3 XML without DTDs, entities or network access, and with limits on depth and size.
 
-Parsing yields to the event loop between slices. Limits are checked as it goes, so an oversized document never becomes a
-tree.
+The document is parsed in slices, with a yield to the event loop after each. Limits are checked during parsing, so an
+oversized document never becomes a tree. Namespaces are optional and ignored, as on AWS.
 
-Invariants: a DOCTYPE is refused before anything is expanded. Namespaces are optional and ignored, as on AWS. The parser
-gets the same UTF-8 that was checked, so no DOCTYPE hides in another encoding.
-
-Hazard: libxml2 parses a whole start tag at once, with all its attributes. A tag cannot contain "<", so limiting the
-distance between two of them bounds its size.
-
+Invariant: a DOCTYPE is refused before any entity is expanded. The document is first converted to UTF-8, and the DOCTYPE
+check and the parser both read those bytes. Another encoding therefore cannot hide a DOCTYPE from the check.
+Hazard: libxml2 parses a whole start tag at once, with all its attributes, so a huge tag would bypass the limits. A tag
+cannot contain "<", so this module bounds its size by limiting the distance between two "<" characters.
 Source: XML 1.0, appendix F (detecting encodings); XML Schema part 2 (white space, booleans, integers).
 """
 

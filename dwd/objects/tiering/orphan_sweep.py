@@ -2,9 +2,11 @@
 
 A block is orphaned if a node died after uploading it but before recording it in the metadata.
 
-Once a day, the leader of the control group lists each tier. It deletes a block if two checks, the orphan grace period
-apart, find it in no shard. Shards refuse the first reference to a block that old (dwd.meta.core.shard.blocks). A node
-that loses the leadership resumes its own scan when it leads again.
+Once a day, the leader of the control group lists each tier, and asks the shards which blocks they reference. An
+unreferenced block is checked again after ORPHAN_GRACE_SECONDS, and deleted if it is still unreferenced. No write can
+start to use it later, because shards refuse to record a new block that is so old (dwd.meta.core.shard.blocks).
+
+Each node keeps its own scan position. A node that loses the leadership continues from there when it leads again.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""Caches the encrypted keys of buckets whose blocks were recently read from a remote tier.
+"""Caches the wrapped encryption keys of buckets whose blocks were recently read from a remote tier.
 
-A running download can then finish even if its bucket is deleted.
+Deleting a bucket also deletes its keys. With the cached keys, a download that is already running can still finish.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """Stores blocks in remote tiers, which are locations on registered S3 servers.
 
-Each block is one object named PREFIX/CLUSTER/BLOCK. It is always encrypted in the record format of
-`dwd.objects.core.records`, with a key derived from the bucket's key and the block id. A range read therefore decrypts
-only the records that it covers, tampering is detected, and the remote learns only lengths. A block gets a new id each
-time it is stored, so no key is used twice.
+Each block is one object named PREFIX/CLUSTER/BLOCK. It is always encrypted, as a series of separately authenticated
+records (`dwd.objects.core.records`). A range read therefore decrypts only the records that it covers, tampering is
+detected, and the remote learns only lengths. The encryption key is derived from the bucket's key and the block id. A
+block gets a new id each time it is stored, so no key is used twice.
 """
 
 from __future__ import annotations

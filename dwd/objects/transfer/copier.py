@@ -2,12 +2,16 @@
 
 The method of verification depends on the source object:
 
-    etag is an MD5, or there is a checksum     verified against it while streaming
-    made of parts of one size                  copied in the same parts: completed only if the copy has the same etag
-    neither                                    copied in parts, read once more, and completed if both reads match
+* If it has a checksum, or its ETag is an MD5, the data is verified against that digest while it streams.
+* If it consists of parts of one size, it is copied in the same parts. The upload is completed only if the copy has the
+  same ETag.
+* Otherwise, it is copied in parts and then read a second time. The upload is completed only if both reads match.
 
-Invariants: the target is replaced only if it is unchanged since the comparison, so a delayed copy overwrites
-nothing. Open uploads are recorded in `uploads`, so that another runner can resume or abort them.
+Invariants:
+
+* The target object is replaced only if it is unchanged since it was compared with the source. A delayed copy therefore
+  cannot overwrite a newer write.
+* Open multipart uploads are recorded in `uploads`, so that a node that takes over the job can resume or abort them.
 """
 
 from __future__ import annotations

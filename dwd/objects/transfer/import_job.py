@@ -1,15 +1,22 @@
 """The job `bucket.import` copies a remote bucket's objects into a local bucket.
 
+It has these steps, in which a sweep is one pass over all objects:
+
     count    measures the source, if it was too large to count while planning
     copy     copies every object that is missing or older in the local bucket
-    verify   repeats the sweep, a pass over all objects, until both sides match
+    verify   repeats the sweep until both sides match
 
-The source may be written to meanwhile: what changed is copied by the next sweep. Objects that cannot be copied do not
-stop the rest, but the job fails at the end and lists them.
+Clients may write to the source meanwhile, and the next sweep copies their changes. An object that cannot be copied does
+not stop the others, but the job fails at the end and lists it.
 
-With `versions`, the sweeps copy every version, and verification sweeps also compare tags and locks. With `delete` too,
-the job succeeds only if a whole sweep finds no difference. That also applies with `in_use`, which never replaces local
-writes by clients. With `best_effort`, the job lists the objects that it could not copy, and still succeeds.
+The job has these options:
+
+* `versions` copies every version. Verification then also compares tags and locks.
+* `delete` (with `versions`) deletes imported versions that the source no longer has.
+* `in_use` (with `versions`) never replaces what clients have written to the local bucket.
+* `best_effort` lets the job succeed even if some objects could not be copied. It still lists them.
+
+With `delete` or `in_use`, the job succeeds only if its last sweep finds no change in the source.
 """
 
 from __future__ import annotations

@@ -73,9 +73,10 @@ async def _merge_listing(
 
 
 def _is_between(after: str, key: str, covered: bytes | None) -> bool:
-    """Returns whether the listed range covers the key, both in byte order and in directory order.
+    """Returns whether the key is after `after` and at most `covered`, both in byte order and in directory order.
 
-    SeaweedFS lists `a/1` before `a-b`, and a single page need not reveal that.
+    Some servers list in directory order: SeaweedFS lists `a/1` before `a-b`. A single page may not show which order the
+    server uses, so both are checked.
     """
     name = key.encode()
     if name.split(b"/") <= after.encode().split(b"/"):

@@ -1,8 +1,8 @@
 """Implements the job `bucket.mirror`, which keeps one bucket in sync with another until an operator cancels it.
 
 The job periodically copies the objects that differ, and then optionally deletes those that the source no longer has. It
-can copy into this cluster or out of it. It never ends by itself, and retries after any error. Operators see the error
-as the job's blocker, and the lag grows.
+can copy into this cluster or out of it. It never ends by itself, and retries after any error. Meanwhile, the job's
+status shows the error, and the mirror's lag grows.
 
 Invariants: a target object is deleted only if a fresh lookup shows that the source lacks its key. The object must also
 be unchanged since it was listed. Nothing is deleted while the source is empty, since that is usually a mistake.

@@ -1,9 +1,10 @@
-"""Sweeps over a source bucket once, and copies the objects that are missing or different in the target.
+"""Runs a sweep: one pass over a source bucket that copies the objects that are missing or different in the target.
 
-A sweep that finds nothing to copy verifies the target, so imports and mirrors repeat it.
+A sweep that finds nothing to copy proves that the target matches the source. Imports and mirrors therefore repeat
+sweeps.
 
-Listings resume from the last finished key, never from a continuation token. A page may take hours, and another runner
-may have to take over.
+Listings resume from the last finished key, never from an S3 continuation token. A token might no longer be valid,
+because a page may take hours to copy, and another node may take over the job.
 """
 
 from __future__ import annotations

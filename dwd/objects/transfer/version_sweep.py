@@ -1,9 +1,11 @@
-"""Sweeps once over a remote bucket's versions, preserving their IDs, times, order, tags and locks.
+"""Copies a remote bucket's versions in one pass, preserving their IDs, times, order, tags and locks.
 
 Invariants:
-* the latest version of a key is copied first, so an older one never becomes current;
-* a version is deleted only if it was imported, is not locked, and its key was looked up in the source first;
-* a local lock may be extended but never shortened or lifted. A weaker lock in the source is reported as a failure.
+
+* The latest version of a key is copied first, so an older one never becomes current.
+* A local version is deleted only if it was imported and is not locked. A fresh lookup of its key must also show that
+  the source no longer has it.
+* A local lock may be extended, but never shortened or lifted. A weaker lock in the source is reported as a failure.
 """
 
 from __future__ import annotations

@@ -6,8 +6,8 @@ only one process logs in at a time, and it records a refused login for the other
 While the control group has no quorum, no process logs in, and each uses the last token that it saw. Nodes refuse S3
 requests during that time anyway.
 
-Hazard: if the control group has a quorum but is full, each process logs in by itself, so objects stay readable.
-
+Hazard: if the control group has a quorum but no space for the record, logins cannot be coordinated. Each process then
+logs in by itself, so that encrypted objects stay readable. A wrong secret ID could then lock the role.
 Source: Vault's manual, "User lockout".
 """
 
@@ -177,7 +177,8 @@ class SharedLogins:
     async def _save_state(self, transit: Transit, role: _Role, state: LoginState) -> bool:
         """Saves the state, and returns False only if another process wrote first.
 
-        Raises Unavailable if a claim cannot be saved, unless the control group is full.
+        If the state claims the right to log in, a failure to save it raises Unavailable, unless the control group is
+        full. Other failures are ignored.
         """
         try:
             await self._put_record(_build_role_name(transit), role, state)

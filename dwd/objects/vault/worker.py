@@ -1,4 +1,4 @@
-"""Renews Vault tokens, and detects unavailable named keys before clients do."""
+"""Renews Vault tokens, and tests the encryption keys kept in Vault, to report a failure before clients notice it."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
 """Plans a lifecycle pass: one scan of a bucket's keys in one shard.
 
-Actions become due at midnight UTC (dwd.objects.core.lifecycle_actions), so one pass a day is enough. A change of rules
-starts another. A pass scans only keys that match a rule's prefix, and only versions old enough for some rule.
+Actions become due at midnight UTC (dwd.objects.core.lifecycle_actions), so one pass a day is enough. A new pass also
+starts when the bucket's rules change. A pass scans only keys that match a rule's prefix, and only versions old enough
+for some rule.
 """
 
 from __future__ import annotations

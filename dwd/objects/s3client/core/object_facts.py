@@ -1,6 +1,6 @@
 """Converts between object metadata and the HTTP headers of S3 requests and responses.
 
-Source: AWS GetObject, HeadObject, PutObject; "User-defined object metadata" (text that is not ASCII comes back as
+Source: AWS GetObject, HeadObject, PutObject; "User-defined object metadata" (servers return non-ASCII text as RFC 2047
 encoded words).
 """
 

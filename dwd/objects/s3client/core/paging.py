@@ -1,6 +1,8 @@
-"""Detects listings that never end, in constant memory and for any order of keys.
+"""Detects a paginated listing that would never end because the server repeats its pages.
 
-Source: R. P. Brent's cycle detection, which compares each value with the one at the last power of two.
+The check uses constant memory, and does not assume that the keys are sorted.
+
+Source: R. P. Brent's cycle detection. Each page's last key is compared with the one saved at page 1, 2, 4, 8 and so on.
 """
 
 from __future__ import annotations

@@ -6,8 +6,8 @@ therefore stores the source's ETag in the metadata entry SOURCE_ETAG. That entry
 writes.
 
 Tools may edit an object but keep its metadata, which leaves SOURCE_ETAG stale. The entry is therefore ignored if both
-ETags are MD5s of the data and can be compared directly. A source ETag that only looks like an MD5 is stored with the
-weak ETag prefix `W/`.
+ETags are MD5s of the data and can be compared directly. Some source ETags look like an MD5 but are not one. They are
+stored with the prefix `W/`, so that their entry is not ignored.
 """
 
 from __future__ import annotations
@@ -56,11 +56,12 @@ def compare_head(source: RemoteObject, copy: RemoteObject | None) -> SyncAction:
 
 
 def is_newer(there: RemoteObject, source: RemoteObject) -> bool:
-    """Returns whether the target object, given by its HEAD response, was written after the source.
+    """Returns whether the target object `there`, given by its HEAD response, was written after the source.
 
-    A copy's own timestamp is later and comes from another clock, so an unchanged copy counts as being as old as its
-    source. However, a tool may have edited the copy and kept its metadata. If the ETags cannot show that, the `mtime`
-    metadata decides, which some tools (s3fs) set.
+    An object that a client wrote is compared by its modification time. A copy from an earlier transfer never counts as
+    newer, because its time only tells when it was copied. However, a tool may have edited a copy and kept its metadata.
+    If the ETags show such an edit, the object counts as written by a client. If they cannot show it, the `mtime`
+    metadata decides, which tools such as s3fs update.
     """
     source_etag = there.headers.user.get(SOURCE_ETAG)
     if source_etag == there.etag:
