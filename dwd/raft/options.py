@@ -71,9 +71,10 @@ class HostOptions:
             raise InvariantViolation("host options must be positive")
 
     def node_options(self, group: GroupId) -> NodeOptions:
-        """Returns the options of a group's core.
+        """Returns the options of a group's Raft core.
 
-        The control group delays no appends, because every node reads its own replica.
+        The option `thrifty` never delays appends in the control group, because every node reads its own replica of that
+        group.
         """
         return NodeOptions(
             tick_ms=self.tick_ms,

@@ -57,7 +57,7 @@ class MemberStatus:
 
 @frozen
 class GroupStatus:
-    """One group on this node. `failed` says why the replica stopped serving; the other groups go on."""
+    """The status of one group on this node. If its replica has stopped serving, `failed` gives the reason."""
 
     group: GroupId
     replica: ReplicaId
@@ -81,7 +81,7 @@ class GroupStatus:
     hindered: str | None = None
     """Why the log or state machine currently cannot be written, such as a full disk."""
     quarantined: str | None = None
-    """Why the state here is not trusted: the replica votes, but neither leads nor serves until it is re-seeded."""
+    """Why the local state is not trusted. The replica votes, but neither leads nor serves until it gets a snapshot."""
     state_hash: StateHash | None = None
     """The hash at the newest applied checkpoint."""
     alarm: str | None = None

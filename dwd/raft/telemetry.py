@@ -1,4 +1,4 @@
-"""Metrics of the host."""
+"""Defines the metrics of the Raft host, which runs all Raft groups of a node."""
 
 from dwd.runtime.observability.metrics import Audience, counter, gauge, histogram
 

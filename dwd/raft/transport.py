@@ -2,8 +2,8 @@
 
 `dwd.raft.rpc` implements it with gRPC, and tests use an in-memory fake.
 
-Raft tolerates loss, so `send` never waits: what does not fit a bounded queue is dropped. Snapshots are bulk and
-travel on streams of their own.
+Raft tolerates lost messages, so `send` never waits. It drops the messages that do not fit into its bounded queue.
+Snapshots are large, and use separate streams.
 """
 
 from __future__ import annotations

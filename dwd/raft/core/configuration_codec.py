@@ -1,11 +1,12 @@
-"""Encodes the payload of a CONFIGURATION entry. It holds the whole configuration, so a learner with an empty log needs
-only one entry. All numbers are big-endian.
+"""Encodes the payload of a CONFIGURATION entry. All numbers are big-endian.
+
+The payload holds the whole configuration instead of a change, so a learner with an empty log needs only one entry.
 
     version u8 = 1 | count u16 | count x (node u64 | replica u64 | role u8 | priority u32)
     version u8 = 2 | as version 1 | outgoing u16 | that many replica u64 | leaving u16 | that many replica u64
 
-Version 2 is written only for joint configurations and witnesses, which version 1 cannot express. A group that uses
-neither can still be read by a daemon that knows neither.
+Version 2 is written only for joint configurations and witnesses, which version 1 cannot express. Older releases know
+only version 1, and can still read a group that uses neither feature.
 """
 
 from __future__ import annotations

@@ -74,28 +74,31 @@ class SoftState:
 
 @fast_dataclass
 class Effects:
-    """The work that the host must do after one step. Only this docstring specifies the order:
+    """The work that the host must do after one step. This docstring is the only specification of its order.
 
-    1. Send `messages_now` at any time: they carry only terms that are already durable.
-    2. Install `snapshot` if there is one (the file fetched for `Node.report_snapshot_fetched`: the log is emptied to
-       its position, the state machine replaced), then append `entries` (an index at or below an earlier one replaces it
-       and all after it) and `hard_state`, and make all of it durable in one write.
-    3. When that and everything of earlier effects is durable, call `Node.report_persisted(write)` and send
-       `messages_durable`. Effects are made durable in the order they were taken; those without anything to persist
-       count as durable as soon as all earlier ones are. One call for the last of several is enough.
-    4. Apply `committed` in order, after the install of step 2; then `Node.applied(index)`. They are always durable
-       here already, and bounded: no more come while `NodeOptions.apply_bytes_max` are not reported as applied.
-    5. Answer `accepted`, `refused`, `reads` (once `index` is applied here), `reads_refused`; serve `fetches`; publish
-       `soft_state`; fetch `offer` from its source's node in the background, holding up nothing, and call
-       `Node.report_snapshot_fetched(meta)` once the whole file is here and verified, or `Node.abandon_snapshot()`.
-       A newer `offer` replaces one that is still under way. A witness gets no `offer`, only a `snapshot` that is a
-       position without a file.
-    6. `tail_confirmed`: the unverified log tail that the node was started with is now verified; until the host sees
-       this it must keep the tail unverified across restarts.
-    7. Count `dropped`, and log them periodically.
+    1. Send `messages_now` at any time. They carry only terms that are already durable.
+    2. Install `snapshot`, if there is one. Its file is the one reported to `Node.report_snapshot_fetched`. Installing
+       empties the log up to the snapshot's position, and replaces the state machine. Then append `entries` and
+       `hard_state`. An entry at an existing index replaces that entry and all later ones. Make all of this durable in
+       one write.
+    3. Once that write and those of all earlier effects are durable, call `Node.report_persisted(write)` and send
+       `messages_durable`. Effects become durable in the order in which they were taken. Effects with nothing to persist
+       are durable as soon as all earlier ones are. It is enough to report the last of several writes.
+    4. After the install of step 2, apply `committed` in order, and then call `Node.applied(index)`. These entries are
+       already durable on this node. The core hands out no more while `NodeOptions.apply_bytes_max` bytes of entries
+       have not been reported as applied.
+    5. Answer the callers that wait for `accepted`, `refused` and `reads_refused`. Answer each of `reads` once its
+       `index` is applied on this node. Serve `fetches`, and publish `soft_state`.
+       Download the snapshot in `offer` from its sender's node in the background. Once the whole file is verified, call
+       `Node.report_snapshot_fetched(meta)`. If the download fails, call `Node.abandon_snapshot()`. A newer `offer`
+       replaces one that is still being downloaded. A witness gets no `offer`, and its `snapshot` has no file.
+    6. If `tail_confirmed` is set, record that the end of the log is verified (`unverified_tail.py`). Until then, the
+       host must remember across restarts that the log may have lost entries.
+    7. Count the messages in `dropped`, and log them periodically.
 
-    Steps 2-3 of later effects may be queued behind earlier ones; 4 may run beside them.
-    Invariant: no message is sent before its term and vote are durable, vote requests included.
+    Steps 2 and 3 of later effects may be queued behind those of earlier effects. Step 4 may run concurrently with them.
+
+    Invariant: no message is sent before its term and vote are durable. This includes vote requests.
     """
 
     write: WriteId

@@ -1,6 +1,7 @@
-"""Computes how much of the log a witness may discard (see `witness.py`).
+"""Computes how much of the log a witness may discard. A witness is a voter with a log but no data (`witness.py`).
 
-In a group that tolerates f failures, an entry on f + 1 data voters survives without a witness.
+In a group that tolerates f failures, an entry that f + 1 data voters have stored survives any f failures. The witness
+no longer needs to keep such an entry.
 """
 
 from __future__ import annotations

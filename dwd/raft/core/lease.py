@@ -5,13 +5,17 @@ A voter that answers a heartbeat promises not to vote for another candidate with
 timeout. The lease is two ticks shorter, because a follower's first tick may come immediately. DRIFT_PERCENT is also
 subtracted for clock drift.
 
-Three rules protect the promises. A newly started replica neither promises nor votes for one timeout, since it may have
-promised before. A broken stream does not release a follower, so a dead leader is replaced only after the timeout. A
-leader that has sent TimeoutNow has no lease for the rest of its term. Replicas without the option promise nothing, so a
-mixed group falls back to heartbeat rounds.
+Three rules protect the promises:
+
+* A newly started replica neither promises nor votes for one timeout, since it may have promised before its restart.
+* A follower keeps its promise even if its stream to the leader breaks. A dead leader is therefore replaced only after
+  the timeout.
+* A leader that has sent TimeoutNow has no lease for the rest of its term, because voters ignore their promises in a
+  leadership transfer.
+
+Replicas that have leases disabled promise nothing, so a group with mixed settings falls back to heartbeat rounds.
 
 Source: Ongaro's thesis, 6.4.1.
-
 Hazard: leases trust clocks. A read may be stale if a follower's clock runs more than DRIFT_PERCENT faster than the
 leader's. The same holds if the leader's monotonic clock stops (a paused or migrated virtual machine, a suspended
 laptop). Prefer ReadIndex, which needs no clock.

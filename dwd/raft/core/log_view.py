@@ -2,12 +2,17 @@
 
 It holds the recent entries, the term of every index since compaction, and the last durable index.
 
-The newest entries are cached. Durable, applied ones are evicted above a byte limit and are fetched from
-the log store when a slow follower needs them. Terms are kept as runs (first index, term), one per election. Any
-index's term is found by binary search.
+When the cache exceeds its byte limit, entries that are durable and applied are evicted. They are fetched from the log
+store if a slow follower needs them. Terms are stored as one (first index, term) pair per election, and found by binary
+search.
 
-Invariants: base.index <= stable <= last_index (after a reset once it is durable); cache_first <= last_index + 1;
-entries not yet durable are always in memory.
+Invariants:
+
+* base.index <= stable <= last_index, where `base` is the compacted position and `stable` is the last durable index.
+  After a reset to a snapshot, this holds only once the snapshot is durable.
+* cache_first <= last_index + 1.
+* Entries that are not yet durable are always in memory.
+
 Source: Ongaro & Ousterhout 2014, 5.3 (log matching), 5.4.2 end (conflicts skipped a term at a time), 7 (compaction).
 """
 

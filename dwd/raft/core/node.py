@@ -66,14 +66,15 @@ class Node:
         witness: bool = False,
         clock: Clock | None = None,
     ) -> None:
-        """Starts a replica from its durable state. `snapshot` is the compacted position, and `entries` is the log after
-        it. `applied` and `applied_configuration` come from the state machine. `applied` must lie within
-        [snapshot.index, last entry]. If the database is ahead of its log, first reset the log to the database's
-        position.
+        """Starts a replica from its durable state. Raises InvariantViolation if the arguments contradict each other.
 
-        A new group starts everywhere with the same `snapshot`: index 0, term 0 and the first configuration; a replica
-        that is to be added as a learner starts with EMPTY_SNAPSHOT. Raises InvariantViolation when these contradict
-        each other. `clock` is needed for `options.lease_reads` and for nothing else.
+        `snapshot` is the compacted position, and `entries` is the log after it. `applied` and `applied_configuration`
+        come from the state machine. `applied` must lie within [snapshot.index, last entry]. If the database is ahead of
+        its log, first reset the log to the database's position.
+
+        All replicas of a new group start with the same `snapshot`, which has index 0, term 0 and the first
+        configuration. A replica that will be added as a learner starts with EMPTY_SNAPSHOT. `clock` is needed only for
+        `options.lease_reads`.
         """
         self._state = restore_state(
             group=group,

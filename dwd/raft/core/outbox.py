@@ -2,7 +2,8 @@
 
 A vote or candidacy is written twice, in separate log batches, before it is sent. After a crash, recovery may truncate
 the last batch without knowing whether it was synced. That batch must therefore never hold the only record of a sent
-vote. Acknowledged entries can be fetched again, but a vote cannot (`unverified_tail`).
+vote. Entries need no second write, because the leader can send them again (`unverified_tail`). A forgotten vote cannot
+be recovered, and the replica could vote twice in one term.
 """
 
 from __future__ import annotations

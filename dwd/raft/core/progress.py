@@ -1,6 +1,7 @@
 """Tracks a peer's replication progress, and limits how much the leader sends to it.
 
-Invariants: match < next. PROBE has at most one Append out, REPLICATE as many as the bounds allow, SNAPSHOT none.
+Invariants: `match` < `next`. In the state PROBE, at most one Append is in flight. In REPLICATE, Appends are pipelined
+up to the configured limits. In SNAPSHOT, none is sent.
 Source: Ongaro & Ousterhout 2014, figure 2 (nextIndex, matchIndex); thesis 10.2.1 (pipelining).
 """
 

@@ -2,14 +2,15 @@
 
 This module also resets a replica's timers when the group wakes.
 
-A leader may quiesce once nothing is in flight, and every member not known to be down has applied the whole log.
-Otherwise nobody would notice a lagging member. A follower agrees only at exactly that position. The host does not call
-`tick` on a quiescent group, and watches the leader's liveness itself (`dwd.raft.host.hibernation`).
+A leader may quiesce once nothing is in flight, and every member not known to be down has applied the whole log. Without
+heartbeats, nobody would notice a lagging member. A follower agrees only if its log ends at the same position as the
+leader's. The host does not call `tick` on a quiescent group, and watches the leader's liveness itself
+(`dwd.raft.host.hibernation`).
 
 Source: the quiescence of CockroachDB's replicas (pkg/kv/kvserver/replica_raft_quiesce.go: all followers up to date or
 on nodes that are not live) and TiKV's hibernating regions, which ask the followers first.
-Hazard: nothing that counts ticks is valid after quiescence: leases, check-quorum, read timeouts. `resume_ticks` ends
-them all.
+Hazard: check-quorum, read timeouts and a follower's lease promise are measured in ticks, so they miss the time spent
+quiescent. Their old values are invalid when the group wakes, and the host must call `resume_ticks` first.
 """
 
 from __future__ import annotations

@@ -2,17 +2,18 @@
 
 The leader notes its commit index, sends a round of heartbeats, and returns that index once a majority replies. This
 proves that it was still leader after the read arrived. A read therefore joins only a round that starts after its
-arrival. Reads wait until an entry of the current term is committed, since the commit index may be stale before (thesis
-6.4 step 1). Followers and learners ask the leader.
+arrival. A new leader's commit index may be stale, so reads wait until an entry of its term is committed (thesis 6.4
+step 1). Followers and learners ask the leader for the index.
 
-With `thrifty_reads`, a voter's request counts as its heartbeat reply for that read only. The request was sent in this
-term after the read arrived, so its sender had not voted in a later term. With three voters, a follower's read needs no
-round, and does not wait for one that is open.
+With the option `thrifty_reads`, a voter's read request also counts as that voter's heartbeat reply, for that read only.
+This is safe because the voter sent the request after the read arrived, and was still in the leader's term. With three
+voters, the follower and the leader are already a majority. The leader then answers at once, without any round.
 
-A learner in a relay tree asks its relay, which batches the read into its next request. A relay forwards others' reads
-at most once per tick, so the leader's load does not grow with the number of learners.
+In a large group, a learner asks its relay, the learner that forwards the log to it (`relay.py`). The relay adds the
+read to its own next request. It forwards others' reads at most once per tick, so the leader's load does not grow with
+the number of learners.
 
-A valid lease skips the round (`lease.py`). A witness serves no reads.
+A leader with a valid lease skips the round (`lease.py`). A witness has no data, and serves no reads.
 
 Source: Ongaro's thesis, 6.4.
 """

@@ -1,7 +1,9 @@
-"""Handles a heartbeat, which carries the leader's commit index and the read round to confirm.
+"""Handles a heartbeat, which carries the leader's commit index and the number of its latest ReadIndex round.
 
-Source: Ongaro & Ousterhout 2014, 5.2; thesis 6.4. Heartbeats carry no entries, so a full append stream cannot make a
+Heartbeats are separate from Appends and carry no entries. A backlog of Appends therefore cannot delay them and make the
 leader look dead.
+
+Source: Ongaro & Ousterhout 2014, 5.2; thesis 6.4.
 """
 
 from __future__ import annotations

@@ -3,13 +3,14 @@
 In a large group, the learners form a tree. The leader then sends only to the voters and to the tree's first level.
 
 A relay is a learner with children in that tree (`tree.py`). It replicates to them like a leader (`replicate.py`,
-`snapshot.py`), and batches their reads with its own (`read.py`). It reports upstream which learners respond
-below it. An unreported learner is served by an ancestor, ultimately the leader, until it is reported again. So a
-relay that is dead, cut off, out of space or unverified is bypassed, and nobody has to agree on that.
+`snapshot.py`), and batches their reads with its own (`read.py`). It also reports to its parent which learners below it
+respond. If a learner is missing from these reports, an ancestor or the leader replicates to it directly until it
+reappears. This bypasses a relay that is dead, cut off, out of space or unsure of its log, without any coordination.
 
 Invariants:
-* a relay forwards only committed entries, so the leader has them too and could have sent the same messages;
-* reports never commit entries or confirm reads: voters replicate directly from the leader, and ignore relays.
+
+* A relay forwards only committed entries, so the leader has them too and could have sent the same messages.
+* Relay reports never commit entries or confirm reads. Voters replicate directly from the leader, and ignore relays.
 """
 
 from __future__ import annotations

@@ -1,7 +1,10 @@
 """Sends entries, commit index updates and heartbeats to peers, within the flow control limits.
 
-Source: Ongaro & Ousterhout 2014, 5.3; thesis 10.2.1 (Appends go out in parallel with the leader's own write, and are
-pipelined). A leader's term is always durable, so these are sent immediately. A relay follows the same rules.
+A message may be sent only once its term is durable. A leader's term always is, so its messages are sent immediately. A
+learner that relays the log to other learners (`relay.py`) follows the same rules.
+
+Source: Ongaro & Ousterhout 2014, 5.3; thesis 10.2.1 (Appends are pipelined, and sent in parallel with the leader's own
+write).
 """
 
 from __future__ import annotations

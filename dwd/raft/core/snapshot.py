@@ -1,6 +1,7 @@
 """Uses snapshots to catch up a peer that needs compacted entries.
 
-The core only decides. The host fetches the file in the background, and installs it in write order (`Effects`).
+This module only decides when to offer and install a snapshot. The host downloads the file in the background, and
+installs it in order with its log writes (`Effects`).
 
 Source: Ongaro & Ousterhout 2014, section 7 and figure 13 (InstallSnapshot).
 """

@@ -1,7 +1,7 @@
 """Finds the voters that could take over from this leader.
 
-Every choice of a new leader uses `iter_successors`: on shutdown, for a slow disk, for a leader that has lost its vote
-or only stands in for others, and for a voter of higher priority.
+Every leadership transfer chooses its target with `iter_successors`. A leader transfers when it shuts down, has a slow
+disk, is no longer a voter, or leads only temporarily (`witness.py`). It also transfers to a voter of higher priority.
 """
 
 from __future__ import annotations

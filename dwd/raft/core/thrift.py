@@ -1,14 +1,14 @@
 """Saves messages and disk syncs by contacting only the fastest majority of voters at first.
 
-**Appends.** A voter that the last commit did not need is `spared`: it gets its entries in one Append at the next tick.
-After each heartbeat interval, one Append goes to all voters to find the fastest again. Commit index updates wait for
-the next entries or the next tick. A peer that serves reads is never delayed.
+**Appends.** A voter that was too slow to count toward the last commit is marked as `spared`. It gets its entries late,
+in one Append at the next tick. After each heartbeat interval, one Append goes to all voters, to find the fastest again.
+A new commit index is not sent by itself, but with the next entries or at the next tick. Entries for a peer that serves
+reads are never delayed.
 
-**Reads.** A round asks the voters that first answered the last broadcast heartbeat. If it is still open at the next
-tick, it asks all of them.
+**Reads.** A ReadIndex round sends heartbeats only to the voters that were first to answer the last regular heartbeat.
+If the round is still unconfirmed at the next tick, heartbeats go to all voters.
 
-Invariant: this only delays messages, by at most one tick, as any network may.
-
+Invariant: this module only delays messages, by at most one tick. Any network may do the same, so Raft stays safe.
 Source: the "thrifty" mode of Moraru, Andersen and Kaminsky, "There Is More Consensus in Egalitarian Parliaments", SOSP
 2013.
 """
@@ -29,12 +29,11 @@ def mark_delayed_voters(state: State) -> None:
     """Marks the voters that the latest commit did not need, so their appends can be delayed.
 
     Learners are never delayed, since they must catch up. Nor are voters of higher priority, since they must take over.
-
     If the group has witnesses, only witnesses are delayed. A data voter can then replace a dead leader without needing
     entries from a witness.
 
-    No peer is delayed while the commit depends on a voter that would not campaign. That voter would reject every
-    candidate with a shorter log.
+    No peer is delayed if one of the up-to-date voters would not campaign. If the leader died, that voter would refuse
+    its vote to the delayed voters, whose logs are shorter.
     """
     if not state.options.thrifty_appends or state.commit <= state.raced_after:
         return

@@ -111,8 +111,8 @@ def resign(state: State) -> None:
 def transfer_by_priority(state: State) -> None:
     """Starts a transfer if a voter of higher priority is reachable and caught up.
 
-    Safety never depends on this. The leader waits after its election and after a failed transfer, so a reachable voter
-    that cannot lead costs little.
+    Safety never depends on this. The leader waits before its first attempt, and again after each failure. A voter that
+    is reachable but cannot lead therefore causes only rare failed transfers.
 
     Source: Ongaro's thesis 3.10.
     """

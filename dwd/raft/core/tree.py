@@ -1,9 +1,12 @@
-"""Arranges a large group's learners in a relay tree, and tracks the progress of those below one replica.
+"""Arranges a large group's learners in a tree, in which each learner forwards the log to its children.
 
-Learners are ordered by replica ID, as in a heap. The leader replicates to the first `fan_out`, and the children of
-position p start at (p + 1) * fan_out. Voters are not in the tree, so elections do not change it.
+It also tracks the progress of the learners below one replica.
 
-Invariant: a learner relays only to higher IDs, so replicas with different configurations never form a cycle. Stale
+Learners are sorted by replica ID, and laid out like a heap in an array. The leader replicates to the first `fan_out`
+learners. The children of position p start at position (p + 1) * fan_out. Voters are not in the tree, so elections do
+not change it.
+
+Invariant: a learner forwards only to higher IDs, so replicas with different configurations never form a cycle. Stale
 messages about a dead leader or learner therefore cannot circulate forever.
 """
 

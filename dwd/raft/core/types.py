@@ -52,7 +52,7 @@ class MemberRole(IntEnum):
 
 @frozen
 class Member:
-    """A replica on a node. The replica id is new each time a replica starts from nothing."""
+    """A replica on a node. A replica that is recreated without its data gets a new replica ID."""
 
     node: NodeId
     replica: ReplicaId
@@ -100,7 +100,7 @@ class ChangeKind(IntEnum):
     DEMOTE = 4
     """Make a voter a learner."""
     ADD_WITNESS = 5
-    """Add a voter without a state machine. A replica is a witness all its life or never."""
+    """Add a voter without a state machine. A replica can never become a witness later, or stop being one."""
     SET_PRIORITY = 6
     """Give the replica `member.replica` the priority `member.priority`."""
 

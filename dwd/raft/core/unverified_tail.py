@@ -3,26 +3,28 @@
 After a crash, recovery may truncate the last batch, although it may have been synced and acknowledged. The replica's
 log tail is then called unverified.
 
-Such a replica may lack entries that it acknowledged. It cannot lack a vote, because a vote is sent only after its
-second write (`outbox.py`). Until its tail is verified, it accepts entries but acknowledges none, confirms no round of
-reads, and marks its votes as `doubtful`. The tail is verified in one of three ways:
+Such a replica may lack entries that it acknowledged. It cannot have forgotten a vote, because a vote is written twice
+before it is sent (`outbox.py`). Until its tail is verified, it accepts entries but acknowledges none. Its heartbeat
+replies confirm no reads, and it marks its votes as `doubtful`. The tail is verified in one of three ways:
 
-a. **A leader confirms it.** The replica asks after its start (ReadRequest.doubtful). The leader forgets the replica's
-   old acknowledgements, notes its own last index, and has a majority confirm its leadership in a later round, in which
-   unverified replicas do not count. The replica's log must then match the leader's up to the noted index. All that it
-   acknowledged to this leader is at or below that index. Any leader of a later term was elected by a majority, which
-   shares a replica with the confirming majority, and that replica would have refused.
-b. **Its vote was counted.** It first granted its vote in this term after its start, and the leader reports (ReadReply
-   refused, with an index) that this vote was among those it won with. So the leader was elected after the start, by
-   the rule below, and then had every entry that was ever committed.
-c. It becomes leader.
+a. **A leader confirms it.** After its restart, the replica sends a ReadRequest with `doubtful` set. The leader forgets
+   the replica's old acknowledgments, and notes its own last index. It then has a majority confirm its leadership,
+   without counting unverified replicas. The tail is verified once the replica's log matches up to the noted index.
+   That index covers everything that the replica acknowledged to this leader. The replica cannot have acknowledged
+   entries of a later term either. A later leader's majority would overlap the confirming majority, and the shared
+   voter would have refused to confirm.
+b. **Its vote helped elect the leader.** The replica first voted in this term after its restart, and the leader reports
+   that it won with this vote. The report is a refused ReadReply with an index. The election thus happened after the
+   restart. By the rule below, its winner had every entry that was ever committed.
+c. **It becomes leader.**
 
-**Doubtful votes.** A candidate wins with a majority of verified votes, since each commit is still in one of their logs.
-  It also wins with the votes of *all* voters: its log is then at least as up-to-date as any, and waiting cannot recover
-  what no log has. So after a power loss a cluster recovers by itself once all voters are back. With an unverified
-  quorum and a missing voter it waits, and `NodeStatus.tail_doubt` says why. If that voter is gone for good, an
-  operator's recovery plan continues one replica under a new id (`dwd.raft.quorum_loss.sole_voter`), with a new,
-  verified log.
+**Doubtful votes.** A candidate wins with a majority of votes from verified replicas, since one of them has each
+committed entry. It also wins with the votes of *all* voters. Its log is then at least as up-to-date as any other, so
+waiting could recover nothing more. After a power loss, a cluster therefore recovers by itself once all voters are back.
+
+If one voter is missing and the verified ones are no majority, the group waits, and `NodeStatus.tail_doubt` shows why.
+If that voter is gone for good, an operator must recover the group. One replica then continues under a new ID, with a
+new, verified log (`dwd.raft.quorum_loss.sole_voter`).
 
 Hazard: the host must remember the unverified tail across restarts, until it sees `Effects.tail_confirmed`.
 """

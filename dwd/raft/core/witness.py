@@ -1,16 +1,18 @@
 """Handles voters that lead only temporarily: witnesses, which have a log but no data, and priority 0 voters.
 
-A witness votes and acknowledges like any voter, but serves no proposals or reads. It campaigns only after rejecting a
-data voter with an outdated log, since it may hold the only copy of some entries. As leader, it catches a data voter up
-and transfers leadership immediately. Any two of three replicas can therefore elect a leader. A priority 0 voter stores
-and serves data, but campaigns and transfers in the same way.
+A witness votes and acknowledges like any voter, but serves no proposals or reads. Normally it never campaigns. It does
+so only after refusing its vote to a data voter with an outdated log. The witness may then hold the only surviving copy
+of some entries. As leader, it sends those entries to a data voter, and transfers leadership to it immediately. Any two
+of three replicas can therefore elect a leader. A priority 0 voter stores and serves data, but campaigns and transfers
+in the same way.
 
 **Log retention.** An entry may be committed by one data voter plus witnesses. If that voter dies, only the witnesses
-have it. A witness therefore keeps an entry until f + 1 data voters have it, or all if there are fewer. Here f is the
-number of failures that the group tolerates. The leader sends this index in `Heartbeat.held` (`held_index.py`).
+have it. A witness therefore keeps an entry until f + 1 data voters have it, where f is the number of failures that the
+group tolerates. If there are fewer data voters, all of them must have it. In `Heartbeat.held`, the leader sends the
+index up to which this is true (`held_index.py`).
 
-A witness's snapshot is only a position. It accepts an offer without fetching anything, and can offer only to another
-witness.
+A witness's snapshot is only a log position. A witness accepts a snapshot offer without downloading anything, and can
+offer snapshots only to other witnesses.
 
 Source: J.-F. Paris, "Voting with Witnesses", ICDCS 1986; B. Liskov and others, "Replication in the Harp File System",
 SOSP 1991 (witnesses keep a log while a copy is down).

@@ -1,5 +1,5 @@
 """Runs the replicas of many Raft groups on one event loop, with one shared log.
 
-A request enters by `host.Host` and leaves as log writes (`ports.LogStore`), messages (`transport.Transport`) and
-entries given to state machines (`ports.StateMachine`). It decides nothing about consensus: `dwd.raft.core` does.
+Requests enter at `host.Host`. The host writes the log (`ports.LogStore`), sends messages (`transport.Transport`) and
+applies entries to state machines (`ports.StateMachine`). All consensus decisions are made in `dwd.raft.core`.
 """

@@ -36,8 +36,8 @@ GATHER_SECONDS = 0.1
 CONTROL_GATHER_SECONDS = 0.02
 """The control group's batching delay.
 
-A linearizable read ends the delay early, but nodes read their local control state without one. This delay is therefore
-shorter than GATHER_SECONDS.
+A linearizable read ends the delay early. However, nodes usually read their local control state directly, and the delay
+makes that state staler. It is therefore shorter than GATHER_SECONDS.
 """
 GATHER_ENTRIES = 128
 """A batch starts without delay once this many entries are queued."""

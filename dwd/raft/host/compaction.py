@@ -1,8 +1,8 @@
 """Decides when and how far to compact a group's log, never past what the state machine holds durably.
 
-The log is compacted only after a complete database checkpoint, and a tail is kept for lagging followers. Entries after
-a snapshot in transit are also kept, or a slow follower would need new snapshots forever. Only the log's byte budget
-overrides that.
+The log is compacted only after a complete database checkpoint, and the newest entries are kept for lagging followers.
+While a snapshot is being sent, the entries after it are also kept. Otherwise, a slow follower would need another
+snapshot as soon as it finished one. These entries are given up only when the shared log exceeds its byte budget.
 """
 
 from __future__ import annotations

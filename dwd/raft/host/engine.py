@@ -1,8 +1,9 @@
 """The loop that runs all of a node's groups: it drains the inbox, ticks, processes ready groups and flushes log writes.
 
-It sleeps until woken, and never waits for disk or network. A late tick counts as one tick, so a process pause does not
-make followers campaign. Leaders are told how many ticks were missed, since their peer contacts are then stale. In an
-idle cluster, slower pulses replace ticks (`dwd.raft.host.quiet`).
+It sleeps until woken, and never waits for disk or network. After a process pause, the missed ticks count as one, so
+that followers do not campaign. Leaders are told how many ticks were missed, because their peers may have elected
+another leader meanwhile. In an idle cluster, ticks are replaced by less frequent heartbeat exchanges, called pulses
+(`dwd.raft.host.quiet`).
 
 Invariant: an error in one group stops only that group on this node. Only failed storage stops the node.
 """

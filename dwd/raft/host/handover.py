@@ -1,10 +1,12 @@
-"""Waits for a leadership transfer or a joint configuration to end.
+"""Tracks the callers that wait for a leadership transfer or a joint configuration to end.
 
-After a transfer the caller learns the new leader, or that it timed out and this node still leads.
-A leader whose process was paused knows of no responsive voter until the next heartbeat. So the target gets
-PATIENCE_TICKS to respond before the request is refused.
+The caller of a transfer learns the new leader, or that the transfer timed out and this node still leads. The Raft core
+runs the transfer, and aborts it if necessary.
 
-Source: Ongaro's thesis, 3.10. The core aborts a transfer by itself. This module only tracks the callers that wait.
+A transfer needs a target that has responded recently. After a process pause, the leader has none until the next
+heartbeat. The request is therefore retried for PATIENCE_TICKS before it is refused.
+
+Source: Ongaro's thesis, 3.10.
 """
 
 from __future__ import annotations

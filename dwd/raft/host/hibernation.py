@@ -1,24 +1,26 @@
-"""Hibernates idle groups, which stops their ticks and heartbeats and closes their state machines. One heartbeat per
-node (`Beat`) replaces the groups' heartbeats. `Nap` is the leader's request to hibernate.
+"""Hibernates idle groups, which stops their ticks and heartbeats and closes their state machines.
 
-    leader                      members                       every node that has a member of a resting group
-      │── Nap(term, index) ──────►│  at the same position?        │── Beat(boot, digest) ──► the others,
-      │◄── NapReply(agreed) ──────│  starts to quiesce            │   every heartbeat interval, unless all are quiet
-      hibernates once all have agreed
+The leader asks the members with a `Nap`. While the group hibernates, its nodes send each other a `Beat` at every
+heartbeat interval, unless the whole cluster is idle (`quiet.py`). One Beat covers all groups that two nodes share.
 
-A member hibernates only if it is caught up. The leader does so once all members not known to be dead agree. While
-it asks, its heartbeats are held back, since they would wake those members. A group wakes as soon as its core has
-output or pending work, such as a proposal, a read or a message. A member that wakes tells
-its leader (a NapReply that does not agree), whose heartbeats wake the others. These events also wake a group:
-* the leader's node falls silent, or its streams break: followers wake, and the silence counts toward their timeouts;
-* a node that was dead when its members were left out is heard again: the leader wakes and catches them up;
-* a member's node falls silent: the leader wakes, and check-quorum decides whether it still leads;
-* a node restarted (`Beat.boot`): it no longer leads anything, and may have lost data;
-* the leader woke and its messages were lost, or its replica is gone from a live node: followers wake once its digest
-  of hibernating groups differs from theirs for `DIGESTS_MAX` consecutive Beats.
-Waking is always safe: it costs an interval of heartbeats.
+    leader                      members
+      │── Nap(term, index) ──────►│  is the log at the same position?
+      │◄── NapReply(agreed) ──────│  if so, the member hibernates
+      hibernates once all members agree, except those known to be dead
 
-Silence is counted in ticks of this loop, not in seconds: a pause of this process must not trigger elections.
+The leader sends no heartbeats while it asks, since they would wake the members. A replica wakes as soon as it has work,
+such as a proposal, a read or a message. A member that wakes sends its leader a negative NapReply, and the leader's
+heartbeats wake the others. These events also wake a group:
+
+* The leader's node falls silent, or its streams break. Followers wake, and the silence counts toward their timeouts.
+* A node that was dead when hibernation began is heard again. The leader wakes and catches that node up.
+* A member's node falls silent. The leader wakes, and check-quorum decides whether it still leads.
+* A node has restarted (`Beat.boot`). It no longer leads anything, and may have lost data.
+* The digest of hibernating groups in the leader's Beats differs from the follower's, DIGESTS_MAX times in a row. The
+  leader has then woken and its messages were lost, or its replica is gone. The follower wakes.
+
+Waking is always safe, and only costs some heartbeats. Silence is counted in ticks instead of seconds, so that a pause
+of this process does not trigger elections.
 
 Source: CockroachDB, "quiescent ranges" (pkg/kv/kvserver/replica_raft_quiesce.go) and its store liveness; TiKV,
 "Hibernate Region" (RFC 2019-05, components/raftstore: the leader asks, PreVote of a waking peer wakes the rest).

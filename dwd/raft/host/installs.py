@@ -1,7 +1,8 @@
-"""Installs snapshots, either at the core's request or to end a quarantine.
+"""Installs snapshots, either at the core's request or to replace an untrusted state (`quarantine.py`).
 
 During an install that the core requested, later writes and applies wait, to preserve write order (`Effects`, step 2).
-An install that ends a quarantine leaves the log alone, and only advances the state machine to a position in the log.
+An install that replaces an untrusted state leaves the log unchanged. It only moves the state machine to a position
+within that log.
 """
 
 from __future__ import annotations

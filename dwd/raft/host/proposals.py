@@ -1,15 +1,17 @@
 """Tracks each proposal from its submission to its outcome.
 
-A proposal is `waiting` until the loop hands it to the core, `handed` until the core accepts or refuses it, `placed`
-at an index of the log until that index is applied. Only from `placed` on may it take effect.
+A proposal first waits in a queue. The engine then hands it to the Raft core, which refuses it or appends it to the log.
+Only an appended proposal can take effect. It is tracked until its log index is applied.
+
+Proposals go to the core in batches, called rounds. While one round is uncommitted, new proposals wait for the next.
+Under load, messages, log writes and transactions therefore become larger rather than more frequent. A full batch
+(`ROUND_COUNT` proposals or `ROUND_BYTES`) does not wait.
 
 Invariants:
-* at most `limit` proposals are held; past it the caller gets Busy;
-* every future is resolved exactly once: applied, refused, overdue, or lost with the leadership.
 
-Proposals go to the core in rounds: while one is not committed, new proposals are batched for the next, so under
-load messages, log writes and transactions become larger rather than more frequent. A full batch
-(`ROUND_COUNT` proposals or `ROUND_BYTES`) does not wait.
+* At most `limit` proposals are tracked. Further callers get Busy.
+* Every future is resolved exactly once: when its proposal is applied, is refused or times out, or when this node loses
+  the leadership.
 """
 
 from __future__ import annotations

@@ -3,8 +3,11 @@
 A quarantined replica keeps its vote and log, and counts toward quorums. It does not lead, serve reads or snapshots,
 apply entries, or compact its log. The state machine records the quarantine on disk.
 
-On each tick, the replica requests a snapshot from its leader. If the snapshot's position is within the log, the log is
-kept. Otherwise it is an ordinary install. Other modules decide whether a state is wrong.
+On each tick, the replica requests a snapshot from its leader, unless it is already fetching one. If the snapshot's
+position is within the replica's log, the log is kept. Otherwise, the snapshot replaces the log, as in any snapshot
+install.
+
+This module does not detect untrusted states. Other modules do, and call `Host.quarantine`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Stops Raft ticks while the whole cluster is idle, and resumes them on activity.
 
-A cluster whose ticks are stopped is called quiet. Its nodes only exchange periodic heartbeats (`Beat`). Each exchange
-is called a pulse, and replaces many ticks.
+A cluster whose ticks are stopped is called quiet. Its nodes only exchange periodic heartbeats (`Beat`) with the leader
+of the control group. Each exchange is called a pulse, and replaces many ticks.
 
     control leader                 every other node
       │◄── Beat(IDLE) ───────────────│  nothing has happened here for an election timeout
@@ -9,13 +9,17 @@ is called a pulse, and replaces many ticks.
       │◄── Beat(QUIET), replies ─────│
       │◄── Beat(ACTIVE) ─────────────│  a request, a fault or a missed pulse: everybody ticks again
 
-The control leader watches all nodes, so hibernating groups need no Beats between other pairs. Releases before 1.3
-always report ACTIVE, which keeps their cluster ticking. A down node or a relay tree has the same effect.
+The control leader notices if any node fails, so the other nodes need not send Beats to each other. A cluster never
+becomes quiet while a node is down, or while learners forward the log through a relay tree. Nor does it while a node
+runs a release before 1.3, which always reports ACTIVE.
 
 Invariants:
-* Pulses affect only timeouts. With lease reads, a follower's timers never run faster than with ticks.
-* A node stays quiet only while pulses, or all answers to them, keep arriving. A lost Beat therefore resumes ticks.
-* A late node gets two more heartbeat intervals to answer before any election, since the pause may have been local.
+
+* Pulses affect only timeouts. With lease reads, a follower's timers never run faster than they would with ticks.
+* A node stays quiet only while pulses keep arriving, and the control leader only while all nodes answer. A lost Beat
+  therefore resumes ticks.
+* A node that misses a pulse gets two more heartbeat intervals to answer before any election starts. The delay may have
+  been a pause of the local process.
 """
 
 from __future__ import annotations

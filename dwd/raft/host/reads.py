@@ -1,7 +1,8 @@
-"""Batches linearizable reads, so that one leadership confirmation serves many.
+"""Batches linearizable reads, so that one leadership confirmation, called a round, serves many reads.
 
-A read joins only a round that starts after it arrived, so it waits while a round is in flight. This also keeps rounds
-few under load. An unanswered round stops blocking the next one after `round_seconds`.
+A read may only use a round that starts after it arrived. Reads that arrive during a round therefore wait, and share the
+next one. This also keeps rounds few under load. If a round gets no answer within `round_seconds`, the next one starts
+anyway.
 
 Source: Ongaro's thesis, 6.4.
 """

@@ -1,10 +1,11 @@
 """Reconciles a replica's log and state machine at startup.
 
 The state machine syncs lazily, so after a crash it is usually behind and replays the log. It can be ahead if the log
-lost its tail, or was not yet reset after a snapshot install. The log is then reset to the machine's position, even if
-it has entries of an earlier term there.
+lost its tail, or was not yet reset after a snapshot install. The log is then emptied, and restarts at the state
+machine's position. This also happens if the log has an entry at that position, but from an earlier term.
 
-The machine is behind the log's first entry only if files were lost or swapped. That replica must be replaced.
+The state machine can be behind the log's first entry only if files were lost or swapped. It cannot catch up then, so
+the replica must be replaced.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Helps the host with large groups, whose learners forward the log through a tree (`dwd.raft.core.relay`).
 
-It finds the nodes that relayed messages prove to be alive, and chooses the nodes to compare clocks and disks with.
+In such a group, most nodes never talk to each other directly. This module finds out from forwarded messages which nodes
+are alive. It also chooses the few nodes with which this node compares its clock and its disk latency.
 """
 
 from __future__ import annotations

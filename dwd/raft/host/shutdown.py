@@ -1,8 +1,11 @@
 """Transfers this node's leaderships before it stops, so that nobody waits for an election.
 
-The time is bounded: a group that has not moved by then holds an election when the streams break. Meanwhile the node
-declines leadership in its heartbeat replies. So two nodes that stop together transfer nothing to each other, and a node
-of higher priority does not get its groups back.
+The transfers have a time limit. A group whose leadership has not moved by then holds an election once this node is
+gone.
+
+While the node stops, its heartbeat replies say that it does not want to lead. Two nodes that stop together therefore
+transfer nothing to each other. For the same reason, the new leaders do not hand the groups back, even if this node has
+a higher priority.
 
 Source: Ongaro's thesis 3.10.
 """

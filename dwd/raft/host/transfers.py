@@ -1,10 +1,11 @@
 """Downloads offered snapshots range by range, and resumes after interruptions.
 
-For each range, the receiver sends the hashes of its pages and gets only those that differ. Its pages come from its own
-state or an interrupted transfer. Starting, resuming and repairing are thus the same operation.
+The receiver starts with a local file, which comes from its own database or from an interrupted download. For each
+range, it sends the hashes of its pages, and gets only the pages that differ. Starting, resuming and repairing a
+download are thus the same operation.
 
-A newer offer from the same sender does not restart a transfer, because the log supplies the rest. An offer from another
-sender does, and so does an offer for a replacement replica.
+A newer offer from the same sender does not restart a download, because the newer entries can follow from the log. A
+download restarts if the offer comes from another sender, or is for a new replica that has replaced the local one.
 
 Invariant: the replica gets a file only after every chunk's checksum and the whole file's digest are verified.
 """

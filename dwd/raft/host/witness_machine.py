@@ -1,7 +1,8 @@
-"""A witness's stub state machine, which keeps only a position in memory.
+"""The stub state machine of a witness, which is a voter that stores the log but no data.
 
-After a restart, it replays the log from its start. It always counts as checkpointed. A separate rule limits how far a
-witness's log is compacted (`dwd.raft.core.witness`).
+It keeps only its log position, in memory, and replays the whole log after a restart. It reports every applied entry as
+checkpointed, so it never holds back log compaction. A separate rule limits how far a witness's log is compacted
+(`dwd.raft.core.witness`).
 """
 
 from __future__ import annotations

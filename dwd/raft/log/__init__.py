@@ -1,1 +1,1 @@
-"""The node's log: every group's entries and hard state in one journal, one fdatasync for all of them."""
+"""Stores the entries and hard state of all groups of a node in one journal, so that they share each fdatasync."""

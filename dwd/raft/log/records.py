@@ -1,17 +1,23 @@
-"""The Raft log's record format, version 1. All numbers are big-endian. The frame header holds the group and replica.
+"""Encodes the Raft log's records in format version 1. All numbers are big-endian.
 
-    WRITE      one LogWrite, or a part of a long one
+Each record is the payload of one journal frame, whose header holds the group and the replica. A number before a field
+is its byte offset.
+
+    WRITE      One LogWrite, or a part of a long one.
                0 flags u8 (1 hard state, 2 reset, 4 tail confirmed, 8 witness) | 1 zeros (3) | 4 entries u32
                hard state, if flagged: term u64 | vote u64 | commit u64
                position, if flagged reset
                entries, each: 0 index u64 | 8 term u64 | 16 stamp u64 | 24 kind u8 | 25 zeros (3)
                              28 payload length u32 | 32 crc32c u32 of bytes 0-31 and payload | 36 payload
-    COMPACTED  position: all up to there is durable elsewhere
-    DROPPED    nothing: the group left this node
-    OPENED     0 groups u32: first frame of every segment; one GROUP frame follows for every group
-               as the last frame of a batch, it is the journal's padding
-    GROUP      0 doubt u8 | 1 witness u8 | 2 zeros (6) | hard state | last index u64 | last term u64
-               position (of compaction)
+    COMPACTED  The group's entries up to this position are no longer needed, because they are durable elsewhere.
+               position
+    DROPPED    The group was removed from this node. The payload is empty.
+    OPENED     The first frame of every segment. One GROUP frame follows for each group.
+               The journal also writes this kind as padding, in the last frame of a batch.
+               0 groups u32
+    GROUP      One group's state at the start of the segment.
+               0 doubt u8 | 1 witness u8 | 2 zeros (6) | hard state | last index u64 | last term u64
+               position up to which the log is compacted
 
     position   index u64 | term u64 | stamp u64 | configuration length u32 | configuration
 

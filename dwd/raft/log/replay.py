@@ -1,17 +1,16 @@
 """Rebuilds each group's log from a journal's batches, and finds the logs that cannot be verified.
 
-A damaged batch makes every group suspect that may have had a frame in it. A later segment's opening records show what
-each group had at that point. A group that still has all of it is cleared, since the same last index and term imply the
-same entries. Any other group has a gap.
+After a damaged batch, any group that may have written to that batch is suspect. Each later segment begins with a record
+of every group's last index and term. If a group's replayed log ends at that same index and term, it is complete, by
+Raft's log matching property. Otherwise, the group's log has a gap.
 
-Entries after the damage are never joined to earlier ones, because the lost writes may have replaced some of those. A
-torn final batch has no later segment to check against. Its groups stay unverified until the leader confirms them
-(Doubt.TAIL, which is durable).
+Entries after the damage are never joined to earlier entries, because the lost writes may have replaced some earlier
+entries. If the damaged batch is the journal's last one, there is no later segment to check against. The suspect groups
+then stay unverified, even across restarts, until their leaders confirm their logs (Doubt.TAIL).
 
 Source: docs/adr/0005-damaged-raft-log-batches.md says why this is safe.
-
-Hazard: a group that lost all of its records is unknown here. A caller with its database but no log must treat the
-replica as having lost its vote.
+Hazard: the replay does not find a group that lost all of its records. A caller that has a group's database but no log
+must assume that the replica has forgotten its vote.
 """
 
 from __future__ import annotations

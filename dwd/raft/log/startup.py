@@ -1,8 +1,8 @@
-"""Opens the Raft log: replays it, records which tails are unverified, and truncates a partly written last batch.
+"""Opens the Raft log: replays it, records which groups may have lost entries, and truncates a torn last batch.
 
-The order matters, because the torn batch is the only evidence that entries may be lost. The affected groups are first
-recorded durably at the start of a new segment, which reuses the torn batch's sequence number. Only then is the batch
-truncated. After a crash in between, recovery finds both the record and the batch.
+The order matters, because the torn (partly written) batch is the only evidence that entries may be lost. The affected
+groups are first recorded durably at the start of a new segment, which reuses the torn batch's sequence number. Only
+then is the batch truncated. After a crash between the two steps, recovery finds both the record and the batch.
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
 """Stores the Raft logs of all of a node's groups in one journal. It implements `LogStore`.
 
-The event loop indexes the durable entries and caches the newest ones. The journal's worker
-keeps the durable bounds that new segments open with. Both learn of a write in the order of submission.
+The event loop indexes the durable entries and caches the newest ones. The journal's thread tracks each group's first
+and last index, and records them at the start of each segment. Both process writes in the order of submission.
 
-Invariants: a read never returns an entry that a later submitted write replaced; a segment is removed only when a
-newer one has opened durably, no group holds an entry in it, and the compactions that released it are durable.
+Invariants: a read never returns an entry that a later submitted write replaced. A segment is removed only when no group
+needs an entry in it, and both the compactions that freed it and the start of a newer segment are durable.
 """
 
 from __future__ import annotations

@@ -1,12 +1,14 @@
 """Tracks this node's recovery epoch, which counts and identifies the cluster's recoveries from quorum loss.
 
-Every frame between nodes carries it. An older one is refused. A later one fences this node, since the cluster was
-recovered without it. There are two exceptions. A new or wiped node with no replicas adopts the epoch.
-A survivor that has stored the matching `RecoveryOrder` executes it.
+Every Raft message between nodes carries the sender's epoch. A message with an older epoch is refused. A newer epoch
+means that the cluster was recovered without this node. The node is then *fenced*: it stops, and refuses to start again.
+There are two exceptions. A new or wiped node with no replicas adopts the newer epoch. A node that has stored the
+`RecoveryOrder` for that epoch executes the order.
 
     data_dir/recovery.json   {"format": 1, "epoch": N, "fenced_by": N, "order": {...} or null, "done": {...} or null}
 
-The file is stored with the data, so emptying the data directory also lifts the fence.
+The file is stored with the data, so a fenced node can start again once its data directory is emptied.
+
 Invariant: the epoch never decreases, and is durable before any message carries it.
 """
 

@@ -1,7 +1,10 @@
-"""Runs one node's part of a recovery: reports its replicas, persists the `RecoveryOrder`, and executes it.
+"""Runs one node's part of a recovery from quorum loss.
 
-Every survivor persists the order before any executes it. So a node that is interrupted, or that first receives a
-message of the new epoch, continues by itself. Each step is idempotent.
+The node reports its replicas, stores the recovery instructions (`RecoveryOrder`), and then executes them.
+
+Every surviving node stores the instructions before any node executes them. A node can therefore finish without further
+commands. It does so after an interruption, or when a peer's message shows that the peer has already recovered. Each
+step is idempotent.
 """
 
 from __future__ import annotations

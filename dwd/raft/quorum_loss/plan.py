@@ -1,17 +1,16 @@
 """Plans recovery from permanent quorum loss, using the surviving nodes' reports. The functions are pure.
 
-A group is *alive* if it has a leader or its reachable voters could elect one. That takes a majority with verified log
-tails, or all voters (`dwd.raft.core.unverified_tail`). Otherwise it is *lost*. Its most up-to-date replica, by (last
-term, last index), becomes the only voter under a new ID. New members are then added as usual. That replica's whole log
-is kept, committed or not, and everything else is lost.
+A group is *alive* if it has a leader or its reachable voters could elect one. An election needs either all voters, or a
+majority whose logs are known to be complete (`dwd.raft.core.unverified_tail`). Any other group is *lost*. Its most
+up-to-date replica, by (last term, last index), becomes the only voter under a new ID. New members are then added as
+usual. That replica's whole log is kept, committed or not, and everything else is lost.
 
-The loss cannot be fully known, because the missing voters may have committed entries that no survivor has. If they were
-not a majority of any voter set, no acknowledged entry can be missing.
+The plan cannot tell exactly what is lost, because the missing voters may have committed entries that no survivor has.
+However, if the missing voters were not a majority of any voter set, no acknowledged entry can be missing.
 
 Source: Ongaro & Ousterhout 2014, 5.4.1 (which of two logs is more up-to-date).
-
-Hazard: nodes that are presumed dead but only partitioned may continue as the old cluster. Their first contact with a
-survivor fences them.
+Hazard: nodes that are presumed dead but only partitioned may continue as the old cluster. They stop as soon as they
+reach a survivor and see its newer recovery epoch (`epochs.py`).
 """
 
 from __future__ import annotations

@@ -1,9 +1,13 @@
-"""Makes one replica its group's only voter, under a new id. This bypasses the protocol, and each step is durable.
+"""Makes one replica its group's only voter, under a new ID. This bypasses the Raft protocol.
 
-The state machine goes first, because only it knows its own position. The whole log now counts as committed and is
-applied, followed by a CONFIGURATION entry with only the new voter, and the result is synced. Then one write empties the
-log to that position under the new id. A crash before that write leaves a replica with the old id that is not in its own
-configuration. It stays idle, and running the procedure again completes it.
+There are two durable steps:
+
+1. The whole log is treated as committed, and applied to the state machine. A CONFIGURATION entry with only the new
+   voter is applied last. This step comes first, because only the state machine knows how far it has applied the log.
+2. One write empties the log, restarts it at the state machine's new position, and sets the new replica ID.
+
+After a crash between the steps, the replica still has its old ID, which is not in its own configuration. It stays idle,
+and running the procedure again completes the recovery.
 
 Hazard: this must never run while another majority of the group is alive. `plan.py` says whether one may be.
 """

@@ -1,9 +1,10 @@
 """Encodes the core's messages as protobuf.
 
-Hot path: a leader sends the same entries to every follower, so `Encoder` serializes a run of entries once and keeps
-the last few. A run is named by its group, first index, last index and last term: while those are equal, so are the
-entries (log matching).
-Source: log matching property, Ongaro & Ousterhout 2014, section 5.3.
+A leader sends the same entries to every follower. `Encoder` therefore serializes each run of consecutive entries once,
+and caches the last few runs. The cache key is the group, the first index, the last index and the last term. By the log
+matching property, runs with equal keys have equal entries.
+
+Source: Ongaro & Ousterhout 2014, section 5.3.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Monitors the frames of Raft messages that arrive from peers.
+"""Monitors the frames (batches of Raft messages) that arrive from peers.
 
 It detects when a peer stops sending. When this node is busy, it asks peers to send fewer and larger frames.
 """

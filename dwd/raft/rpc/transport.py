@@ -1,7 +1,7 @@
 """The Raft transport over gRPC streams.
 
-Each peer gets two streams, "urgent" for small messages and "appends" for entries. A large batch thus delays a heartbeat
-only by HTTP/2 interleaving. Streams open on first use and stay open.
+Each peer gets two streams, "urgent" for small messages and "appends" for entries. A heartbeat therefore never queues
+behind a large batch of entries, because HTTP/2 interleaves the two streams. Streams open on first use and stay open.
 """
 
 from __future__ import annotations

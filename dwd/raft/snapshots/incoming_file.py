@@ -1,9 +1,10 @@
 """The file that receives a snapshot. It starts as a copy of the local state, and differing pages are overwritten.
 
-All methods block, and run on worker threads one at a time. Any initial content is safe, because page hashes decide what
-is fetched. A transfer can therefore reuse a partial file, even one from another sender or before a restart.
+Any initial content is safe, because every page whose hash differs from the sender's is fetched. A transfer can
+therefore reuse a partial file, even one from another sender or from before a restart. All methods block, and run on
+worker threads one at a time.
 
-Invariant: `finish` returns only if the file is durable and has the announced size and digest.
+Invariant: `finish` returns only if the file is durable, and has the size and digest that the sender announced.
 """
 
 from __future__ import annotations
