@@ -6,9 +6,10 @@ from dwd.base.settings.declaration import Setting
 from dwd.base.settings.kinds import OneOf, Whole
 
 DEFAULT_ROWS = 10_000_000
-"""The minimum for a strong bucket's limit on deleted keys, when that limit is derived from a quota.
+"""The lowest limit on a strongly consistent bucket's deleted keys that is derived from a quota.
 
-Deleted keys accumulate over time, so a small quota would otherwise soon block ordinary use.
+Such a bucket keeps a metadata row for every deleted key. These rows accumulate over time, so a limit equal to a small
+quota would soon block ordinary use.
 """
 
 

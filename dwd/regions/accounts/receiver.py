@@ -58,11 +58,11 @@ _log = structlog.get_logger("dwd.accounts")
 class AccountReceiver:
     """Applies other regions' changes to users, access keys and buckets.
 
-    Any node serves `OfferAccounts`. On the control group's leader, this is also the `Worker` that reconciles local
-    buckets.
+    Any node serves `OfferAccounts`. On the control group's leader, this is also the `Worker` that creates and deletes
+    local buckets.
 
-    `require_confirmed` raises if this region may be running on outdated disks. That keeps stale objects from reviving a
-    deleted bucket.
+    The callback `require_confirmed` raises if this region may have restarted on outdated disks. Such disks may hold
+    objects that were deleted since, and those objects must not bring a deleted bucket back.
     """
 
     name = "accounts.settle"

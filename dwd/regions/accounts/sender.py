@@ -1,8 +1,8 @@
 """Sends changed accounts (users, access keys and buckets) to every region that stores objects, revocations first.
 
-The send positions are kept only in memory. That is safe because regions also compare digests of all their accounts. A
-new leader sends nothing to a region with an equal digest. It resends everything if the digests keep differing, for
-example after a region restarts on outdated disks.
+The sender remembers only in memory how far it has sent to each region. That is safe because regions also compare
+digests of all their accounts. After a leader change, the new leader resends nothing to a region whose digest is equal.
+The sender resends everything if the digests keep differing, for example after a region restarts on outdated disks.
 """
 
 from __future__ import annotations

@@ -1,6 +1,9 @@
-"""Calls a merge hook: a webhook that receives both versions as JSON and returns the merged bytes with status 200.
+"""Calls a merge hook, which is a webhook that merges the two conflicting versions of an object.
 
-Hazard: the hook may be called again for the same conflict after a crash or a write. It must have no side effects.
+The hook receives both versions as JSON, and returns the merged bytes with status 200.
+
+Hazard: the hook may be called again for the same conflict, after a crash or a concurrent write to the key. It must have
+no side effects.
 """
 
 from __future__ import annotations

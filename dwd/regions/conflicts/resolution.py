@@ -1,4 +1,7 @@
-"""Resolves a conflict as an operator or a strategy has decided. Each resolution ends in one CloseConflict."""
+"""Resolves a conflict between two regions' writes, as an operator or the bucket's strategy has decided.
+
+Each resolution is committed to the shard with a single CloseConflict command.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
 """Decides, without side effects, how a bucket's strategy resolves a conflict and which region does it.
 
-Invariant: resolution terminates. Resolving by priority either raises the priority of the key's value or replaces a
-write that can never return. Resolving by merge closes a record and opens none.
+Invariant: automatic resolution always ends, although a resolution is itself a write that can conflict. The priority
+strategy either gives the key a value from a region of higher priority, or replaces a write that can never return. The
+merge strategy closes one conflict record and opens no new one.
 """
 
 from __future__ import annotations

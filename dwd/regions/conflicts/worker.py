@@ -1,7 +1,8 @@
 """Applies each bucket's conflict strategy in the shards that this node leads.
 
-It scans the open records in rounds, taking one page from each bucket in turn. It keeps no state that a new leader would
-need. It sends no queries while no shard changes and nothing is due.
+A shard has a record for each unresolved conflict. The worker scans these records in rounds, taking one page from each
+bucket in turn. It keeps no state that a new leader would need. It queries the shards only if one has changed or a
+resolution is due.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Automatically readmits a fenced region, and fails over from a lost region if automatic failover is on."""
+"""Fails over from a lost region if automatic failover is on, and reopens this region after it was fenced.
+
+An unplanned failover fences the lost region, which closes it to writes. When that region returns, it reopens itself
+once replication has caught up in both directions.
+"""
 
 from __future__ import annotations
 

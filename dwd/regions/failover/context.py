@@ -103,11 +103,11 @@ class FailoverContext:
         return record
 
     async def wait_for_lease_expiry(self, fenced: Region, lease_ms: int) -> None:
-        """Waits until a fenced region can no longer acknowledge writes, even if it has not learned of the fence.
+        """Waits until a fenced region can no longer acknowledge writes, even if it has not learned that it is fenced.
 
-        A region that knows of the fence does not renew the fenced region's lease. So this first sends the config to the
-        other regions. Raises Unavailable if the regions that did not receive the config are enough to renew the lease.
-        Otherwise it waits for the lease to expire.
+        A region renews its lease by reaching a majority of regions, but regions that know of the fence do not count.
+        This method therefore first sends the config to the other regions, and then waits for the lease to expire.
+        Raises Unavailable if the regions that did not receive the config are enough to renew the lease.
         """
         federation = await self.paxos.read_federation(deadline=self.soon())
         unaware: list[str] = []

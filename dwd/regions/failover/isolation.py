@@ -1,8 +1,11 @@
 """Decides, on each node, whether to divert clients or reject writes while the region cannot reach a majority.
 
-Hazard: each node times the region's lease with its own clock. A failover allows for a clock that is CLOCKS_APART_MS
-behind the control leader's. A node that is further behind acknowledges writes for that much longer than the failover
-waits.
+A region holds a lease for LEASE_MS after it last reached a majority of regions. If the region is set to reject writes
+without a lease, a failover waits for that lease to expire.
+
+Hazard: each node times the lease with its own clock. A failover waits CLOCKS_APART_MS longer, for nodes whose clock is
+behind that of their control group's leader. A node that is even further behind still acknowledges writes after the
+failover has stopped waiting.
 """
 
 from __future__ import annotations

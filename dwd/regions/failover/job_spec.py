@@ -1,4 +1,4 @@
-"""The arguments and plan details of region jobs, and the checks that their plans share."""
+"""Parses the arguments of failover jobs and other region jobs, and runs the checks that their plans share."""
 
 from __future__ import annotations
 

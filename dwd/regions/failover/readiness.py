@@ -1,10 +1,10 @@
-"""Checks, on request and every few minutes, whether every data region is ready to replace every other.
+"""Checks, on request and every few minutes, whether each region that stores objects is ready to replace each other one.
 
-Each region stores the last known configuration (inventory) of the others, because the comparison matters most once a
-region is lost.
+Each region stores the last known configuration (inventory) of the others. It can thus still compare itself with a
+region that has been lost.
 
-Invariants: a region that could not be asked never counts as ready. Neither a finding nor an error in this check stops a
-failover.
+Invariants: a region that could not be asked never counts as ready. The check is only advice: neither its findings nor
+its errors stop a failover.
 """
 
 from __future__ import annotations

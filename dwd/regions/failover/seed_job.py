@@ -1,8 +1,8 @@
 """The job that waits for a newly joined region's initial copy of the data (seeding), then opens it to clients.
 
-The feeds of the other regions move the data, and `dwd.regions.replication.seeded` detects when a bucket has arrived,
-with or without this job. The job shows progress, verifies the result, and only then marks the region as ready for
-clients.
+The job does not move any data. Normal replication from the other regions does that, and
+`dwd.regions.replication.seeded` detects when a bucket has arrived. The job shows progress, verifies the result, and
+only then marks the region as ready for clients.
 """
 
 from __future__ import annotations

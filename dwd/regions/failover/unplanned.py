@@ -1,4 +1,6 @@
-"""The unplanned failover job, which fences a region and moves its clients without contacting it.
+"""The unplanned failover job, which moves a region's clients to another region without contacting the old one.
+
+The job fences the old region: the federation config marks it as closed to writes until it has caught up again.
 
 Hazard: a partitioned region accepts writes until it learns that it is fenced, unless it is set to refuse them
 (`dwd.regions.failover.isolation`). Those writes are merged when it returns.

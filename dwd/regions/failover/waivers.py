@@ -1,7 +1,8 @@
-"""Stores waivers. With a waiver, a fenced region may reopen although other regions reject some of its changes.
+"""Stores waivers, with which an operator lets a region reopen after a failover although it is not fully in sync.
 
-Operators need this because some rejections end only when the object is deleted, and a closed region allows no deletes.
-A waiver expires when the region is fenced again.
+An unplanned failover fences a region, which closes it to writes. It normally stays closed while other regions reject
+some of its changes. However, some rejections end only when the object is deleted, and a closed region allows no
+deletes. A waiver breaks this deadlock. It expires when the region is fenced again.
 """
 
 from __future__ import annotations

@@ -2,9 +2,9 @@
 
 Each shard has a write gate, which rejects writes while the region is closed to clients.
 
-Invariant: no write commits after a closed region has reported its backlog, even from a node with a stale view. This
-holds because gate commands and writes share the shard's log, and backlogs are read after every gate command has
-committed.
+Invariant: no write commits after a closed region has reported its backlog, even through a node that does not yet know
+that the region is closed. The command that closes a gate goes through the shard's Raft log, so the shard rejects all
+later writes. The backlog is read only after that command has committed in every shard.
 """
 
 from __future__ import annotations

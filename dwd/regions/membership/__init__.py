@@ -1,4 +1,5 @@
-"""Federation membership: which regions belong, how they reach each other, and which state they are in.
+"""Tracks which regions belong to the federation, how they reach each other, and which state they are in.
 
-It knows nothing of buckets or objects. Calls between regions enter at `ports`, config changes at `config_paxos`.
+This package knows nothing of buckets or objects. `ports` defines the calls between regions, and `config_paxos` changes
+the federation config.
 """

@@ -1,7 +1,8 @@
 """Identifies callers on the inter-region listener and decides what they may request.
 
-TLS has shown that some region's CA signed the caller's certificate. Any CA can put any name in a certificate,
-so the caller counts as a node of the region whose CA signed it, and only if the certificate names that cluster.
+The TLS handshake proves only that the CA of some region signed the caller's certificate. The name in the certificate
+proves nothing by itself, because any CA can issue any name. The caller is therefore identified as a node of the region
+whose CA signed the certificate. The certificate must also name that region's cluster.
 """
 
 from __future__ import annotations

@@ -1,13 +1,18 @@
-"""Decides the federation config by Paxos, one revision after another.
+"""Uses Paxos to agree on the federation config, one revision after another.
 
-Each revision is one run of Paxos among the members of the revision before it. A region is one voter, and its control
-group keeps its votes. Any node of any region proposes. There is no leader, so nothing is sent while nothing changes.
+Each revision is decided by one run of Paxos among the members of the previous revision. A region is one voter, and its
+control group stores its votes. Any node of any region may propose. There is no leader, so nothing is sent while nothing
+changes.
 
 Invariants:
-* all regions that have a revision have the same config under it, as long as no member lies;
-* a data-region list that only a witness reports is never learned, accepted or proposed; the list never reverts.
 
-Hazard: a region that returns with old disks has forgotten its votes. That matters only for a revision undecided then.
+* All regions that have a given revision have the same config for it, as long as no member lies.
+* A witness (a region that votes but stores no objects) is not trusted to say which regions receive data. If only a
+  witness reports a change to that list, the change is never learned, accepted or proposed.
+* The list of regions that receive data never reverts to an older revision.
+
+Hazard: a region that restarts on outdated disks has forgotten its latest votes. This can break agreement only on a
+revision that was still undecided at that time.
 Source: Lamport 2001, "Paxos made simple"; docs/adr/0041-federation-configuration-by-paxos.md.
 """
 

@@ -1,6 +1,5 @@
 """Replicates objects between the regions of a federation.
 
-It does not decide who belongs (`dwd.regions.membership`), nor which of two writes wins (`dwd.base.crdt`, in the state
-machine).
-Changes leave by `dwd.regions.replication.sender` and enter by `dwd.regions.replication.receiver`.
+`sender` sends local changes, and `receiver` stores the changes of other regions. `dwd.regions.membership` decides which
+regions belong to the federation. The shards' state machines decide which of two writes wins (`dwd.base.crdt`).
 """

@@ -1,8 +1,8 @@
 """Compares all buckets with the other regions: on request, on schedule, and after a link recovers.
 
 Normal replication assumes that acknowledged data stays stored. The comparison finds data that a region lost after
-acknowledging it, for example by restarting with stale disks. No progress is stored, so a new control leader or a
-restored region compares soon after it starts.
+acknowledging it, for example by restarting with stale disks. The time of the last comparison is kept only in memory. A
+comparison therefore runs soon after the control group gets a new leader, or the region is restored.
 """
 
 from __future__ import annotations

@@ -1,7 +1,9 @@
-"""Sends the blocks of one version in a pipeline. The send window limits how many bytes are unacknowledged.
+"""Sends the blocks of one version to another region, without waiting for each block's acknowledgment.
 
-Invariant: a block keeps its window reservation until it and all earlier blocks are acknowledged. The receiver resumes
-at its first gap, so a failure repeats at most what the window held.
+The send window (`send_window.py`) limits how many bytes are unacknowledged.
+
+Invariant: a block keeps its room in the window until it and all earlier blocks are acknowledged. After a failure, the
+transfer resumes at the first block that the receiver lacks. At most one window of data is therefore sent again.
 """
 
 from __future__ import annotations

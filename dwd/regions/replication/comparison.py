@@ -1,7 +1,9 @@
 """Compares one bucket's Merkle tree with another region's: the roots and branches, then leaves, then entries.
 
-Writes continue meanwhile. A version counts as missing only if its sender had recorded the acknowledgment before the
-receiver was read. So this region is read first, and is read again to confirm the versions that it seems to lack.
+Writes continue meanwhile, so a version that is still in transit must not be reported as lost. A version counts as
+missing only if its sender had recorded the receiver's acknowledgment before the receiver was read. Each page is
+therefore read three times: locally, in the other region, and locally again. The first two reads show what the other
+region lacks, and the last two show what this region lacks.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Reports which versions this region stores, so that another region can delete its own copies.
+"""Reports which versions this region stores, so that another region can delete its own copies (`drop_copies.py`).
 
-Invariant: a region answers only if it stores the whole bucket and is not dropping its own copies. A region records its
-drop job before it asks. So two regions never both delete a version because the other still has it.
+Invariant: two regions never both delete a version, each believing that the other keeps it. A region answers only if it
+stores the whole bucket, and has no job that deletes its own copies. The asking region records its job before it asks.
 """
 
 from __future__ import annotations

@@ -1,8 +1,10 @@
 """The job that drops local copies of a bucket that moved to other regions, and the worker that starts it.
 
 Invariants:
-* nothing is dropped until a whole pass has found every version safe to drop, and each page is compared again;
-* nothing is fetched into this region, and nothing is deleted in the bucket's current regions.
+
+* Nothing is dropped until a full pass has found every version safe to drop. A second pass then drops the versions, and
+  compares each page with the bucket's current regions again first.
+* Nothing is fetched into this region, and nothing is deleted in the bucket's current regions.
 """
 
 from __future__ import annotations
@@ -47,8 +49,9 @@ AGAIN_SECONDS = 3_600.0
 class UnknownCopies:
     """Records that this region has a version that the bucket's current regions know nothing about.
 
-    Once those regions garbage-collect newer tombstones, the version looks as if it had been deleted. This record stops
-    a later job from concluding that. It stays until the bucket's local copies are dropped.
+    Once those regions garbage-collect tombstones that are newer than the version, it looks as if they had deleted it.
+    This record keeps a later job from dropping the version for that reason. It stays until the bucket's local copies
+    are dropped.
     """
 
 

@@ -1,10 +1,12 @@
 """Asks other regions whether they may have deleted an old version and garbage-collected its tombstone.
 
-A region's horizon is the time up to which it has collected tombstones, and it rejects older versions. A region that
-joined later has no such horizon, and cannot tell its initial sync from stale data. So it accepts only what no other
-region would reject.
+A region's horizon is the time up to which it has garbage-collected tombstones. It rejects older versions, because
+accepting one could undo a deletion. A region that joined later has no horizon, and must accept old versions to get its
+initial copy of the data. It cannot tell those from deleted versions that a stale region still offers. It therefore
+accepts an old version only if no other region would reject it.
 
-Hazard: fenced and removed regions are not asked. Otherwise a new region could never be filled to replace a lost one.
+Hazard: regions that were removed, or fenced by a failover, are not asked. A version that only they have deleted can
+therefore reappear. If their answer were required, a new region could never be filled to replace a lost one.
 """
 
 from __future__ import annotations

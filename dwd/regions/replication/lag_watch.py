@@ -1,8 +1,9 @@
 """Caches the replication backlogs on every node, for metrics and for callers that cannot wait for the shards.
 
-A shard is reread only when its local replica has advanced, or the control state has changed.
+A shard is reread only when its local replica has applied new entries, or the control state has changed.
 
-Hazard: a partitioned replica does not advance either. So shards led elsewhere are reread every DOUBT_SECONDS anyway.
+Hazard: a replica that is cut off from its leader applies no entries, so its shard looks unchanged. Shards that other
+nodes lead are therefore also reread every DOUBT_SECONDS.
 """
 
 from __future__ import annotations

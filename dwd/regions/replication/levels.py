@@ -1,4 +1,4 @@
-"""Gives the object API cross-region quorums, and serves the quorum requests of other regions.
+"""Lets the object API read and write a key in a majority of regions, and serves such requests from other regions.
 
 It also slows or rejects writes when the replication lag nears a bucket's recovery point objective (RPO).
 """

@@ -1,9 +1,11 @@
-"""Ensures that a partial replica receives the newer versions of the keys that it stores. A partial replica is a region
-that stores only part of a bucket.
+"""Keeps a partial replica, which is a region that stores only part of a bucket, from serving outdated versions.
 
-A new version that no replication rule selects is offered without content. The receiver requests the content if it
-stores an earlier version of the key. That earlier version may still be in flight. So the partial replica offers back
-every version that it accepts, and a full replica responds by queuing the key's later versions.
+Replication rules select the versions that such a region gets. Once it stores a key, it must also get the key's newer
+versions, even if no rule selects them. Those versions are therefore offered without their content, and the receiver
+requests the content if it stores an earlier version.
+
+That check fails if the earlier version is still in flight. To cover this case, the partial replica offers every version
+that it accepts back to its sender. A region with the whole bucket responds by queuing the key's later versions again.
 """
 
 from __future__ import annotations

@@ -1,9 +1,10 @@
 """Encodes versions for sending to another region, and decodes received ones for storage.
 
-Blocks are sent as stored, compressed and encrypted, and are erasure-coded again with the receiver's profile. Only the
-object's data key is rewrapped. So no region needs another's keys, and objects with customer keys replicate too.
+Blocks are sent as they are stored, still compressed and encrypted. The receiver erasure-codes them with its own
+profile, and wraps the object's data key with its own keys. No region therefore needs another's keys, and objects
+encrypted with a customer's key (SSE-C) replicate too.
 
-Invariant: a piece is stored only with the checksum that its region of origin computed.
+Invariant: received data is stored only if it matches the checksum that the region of origin computed.
 """
 
 from __future__ import annotations

@@ -1,13 +1,12 @@
-"""Runs one request at the `quorum` level: reads its key from a majority, and writes the result to a majority.
+"""Runs one request at the `quorum` level: reads its key from a majority of regions, and writes to a majority.
 
-A key's visible state depends on its null version, its newest live version and any newer tombstones. Only those and the
-requested version are compared.
+What clients see of a key depends only on its null version, its newest live version and any newer tombstones. Only those
+versions and the requested one are compared between the regions.
 
-Invariant: any two majorities share a region, so a request sees everything that an earlier one replicated. A later write
-therefore gets a higher timestamp, regardless of clock skew.
-
-Hazard: majorities from before and after a change of the bucket's regions may not overlap, until the lag is zero.
-
+Invariant: any two majorities share a region, so a request sees everything that an earlier request wrote to a majority.
+A later write therefore gets a higher timestamp, regardless of clock skew.
+Hazard: after a bucket's set of regions changes, a new majority may share no region with an old one. A request can then
+miss an earlier write, until replication has caught up.
 Source: Attiya, Bar-Noy and Dolev 1995, "Sharing memory robustly in message-passing systems".
 """
 

@@ -1,9 +1,10 @@
 """Reads a version that this region lacks from another region that has it (read-through).
 
 Invariants:
-* the registers of all regions that answer are merged first, so a tombstone in any of them hides the version;
-* every block comes from the same write, and has the checksum that its region of origin computed;
-* blocks are decrypted here, so a customer's key does not leave the region that it was sent to.
+
+* The key's state in all regions that answer is merged first, so a tombstone in any of them hides the version.
+* All blocks of a download come from the same write, and match the checksums that the region of origin computed.
+* Blocks are decrypted in this region, so a customer's key (SSE-C) never leaves the region that received it.
 """
 
 from __future__ import annotations

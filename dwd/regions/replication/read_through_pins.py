@@ -2,8 +2,8 @@
 
 Those regions ask block by block, and do not say when a download ends. So a pin expires after an idle period.
 
-Hazard: a pin is the only record of a deleted version's blocks, and is in memory. A download of that version is cut once
-every node that pinned it has restarted.
+Hazard: once a version is deleted, only its pins still list its blocks, and pins are kept only in memory. The download
+therefore fails if every node that pinned the version restarts.
 """
 
 from __future__ import annotations

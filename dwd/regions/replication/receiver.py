@@ -1,6 +1,7 @@
 """Receives the versions that other regions offer. Any node can do so, because the shards record all progress.
 
-Invariants: bytes are on devices before a row references them; TAKEN is sent only after the shard has committed.
+Invariants: an object's bytes are stored on devices before its metadata references them. A version is acknowledged
+(`Reception.TAKEN`) only after the shard has committed it.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Reads bucket usage from other regions, for quotas that span all regions.
 
-Nothing is accumulated over time: a bucket's size is what a region with a full copy reports now. So a resent change, or
-an object that two regions delete, cannot be counted twice.
+A bucket's size is what a region with a full copy reports now. It is not a running total of replicated changes. Such a
+total could count a resent change twice, or subtract an object twice if two regions delete it.
 """
 
 from __future__ import annotations

@@ -1,12 +1,16 @@
 """Ensures that a region deletes a conflict record only after it has received the record's replacement.
 
-The replacement is the write that preserves the record's content. A receiver that lacks it answers WANTED to the
-record's tombstone, which therefore stays in the sender's retry queue. The receiver does so even if it has no such
-record, because it may still create the record, and because it forwards tombstones. Only the sender can end the wait.
+A conflict record keeps the write that lost a conflict. A resolution deletes the record with a tombstone, and may save
+its content in a new write, called the replacement. If a region applied the tombstone but never got the replacement, it
+would lose that content.
 
-A version vector may cover a replacement that no client has seen, because the replacement lost a conflict or was set
-aside. So an overwrite stands in for the replacement only once the sender confirms that no conflict record of the
-replacement is pending.
+A receiver that lacks the replacement therefore answers WANTED to the tombstone, which stays in the sender's retry
+queue. It does so even if it has no such record, because it may still create the record, and because it forwards
+tombstones to other regions. Only the sender can end the wait, by declaring that the replacement will never come.
+
+A later write that overwrote the replacement is not always enough. Its version vector may cover a replacement that no
+client has seen, because the replacement lost a conflict or another resolution set it aside. The receiver therefore
+accepts an overwrite only once the sender confirms that it has no unsent conflict record of the replacement.
 
 The record and its replacement may be in different shards, so these checks cannot be part of a shard command.
 """

@@ -1,12 +1,14 @@
 """Sends a bucket's changes to a region for one turn (a time slice), from one of three independent queues.
 
-    FEED    follows the shard's changes: deletions, edits and inline objects. The rest goes to the retry queue.
-    SMALL   sends retry-queue entries of up to one block.
-    LARGE   sends the other entries in turns.
+* FEED follows the shard's change feed. It sends deletions, metadata edits and objects that are stored inline. It adds
+  all other changes to the shard's retry queue.
+* SMALL sends the objects in the retry queue that have at most one block.
+* LARGE sends the other objects in the retry queue. One object may take several turns.
 
 The batches of a turn overlap, so that the link does not idle while a batch is read or its result is recorded.
 
-Invariant: progress is recorded only after the region has answered. A sender that dies in between only causes a resend.
+Invariant: progress is recorded only after the region has answered. If the sender dies before that, the changes are
+simply sent again.
 """
 
 from __future__ import annotations

@@ -1,15 +1,19 @@
 """Limits the unacknowledged blocks in flight to one region to a multiple of the bandwidth-delay product.
 
-The bandwidth is the highest recent rate of acknowledged bytes, and the delay is the shortest recent round trip. A queue
-raises neither, so a slow line, a bandwidth limit or a slow receiver keeps the window small.
+The bandwidth is the highest recent rate of acknowledged bytes, and the delay is the shortest recent round trip. Data
+that waits in a queue increases neither estimate. The window therefore stays small for a slow link, a bandwidth limit or
+a slow receiver.
 
 TCP may need many round trips for one block: on a new connection, after packet loss, or after the route has changed.
-More blocks then raise the rate, since each takes its own connection. So the window also covers a multiple of the time
-that a block takes without a queue.
+Sending more blocks at once then raises the rate, since each uses its own connection. The window is therefore also large
+enough for a multiple of the time that one block takes without queuing.
+
+Each request belongs to a flow, which the caller names. Flows share the window fairly.
 
 Invariants:
-* each flow may always have one request in flight. Apart from those, BYTES_MAX and REQUESTS_MAX hold;
-* the requests of a flow are admitted in order, and the flow with the fewest bytes in flight goes first.
+
+* Each flow may always have one request in flight. Further requests must fit within BYTES_MAX and REQUESTS_MAX.
+* The requests of a flow are admitted in order, and the flow with the fewest bytes in flight goes first.
 
 Source: Cardwell et al., "BBR: Congestion-Based Congestion Control" (2016), for the two estimates.
 """

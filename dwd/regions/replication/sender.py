@@ -1,7 +1,8 @@
-"""The worker that sends the changes of locally led shards to the other regions.
+"""The worker that sends changes to the other regions, from the shards that this node leads.
 
-All its state is in the shards, so the work follows their leadership. Each queue of each bucket and region is sent in
-time slices (turns) by its own task. So an unreachable region or a rejected bucket delays nothing else.
+Its progress is stored in the shards, so a new shard leader continues where the old one stopped. Each combination of
+bucket, region and queue (`send_queues.py`) has its own task, which sends in time slices called turns. An unreachable
+region or a rejected bucket therefore delays nothing else.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
-"""Delays the commit of a received block until the earlier blocks of its version are committed.
+"""Delays the commit of a block from another region until the earlier blocks of its version are committed.
 
-A shard stages blocks only in order, but any node may receive any block. So a node writes the block to its devices at
-once, and then watches the shard. The shard checks the order again, so a wrong decision here only repeats a block.
+A large version arrives block by block, and its shard records (stages) the blocks only in order. However, any node may
+receive any block. A node therefore writes its block to the devices at once, and then polls the shard until that block
+is next. The shard checks the order again, so a mistake here only causes a block to be sent again.
 """
 
 from __future__ import annotations

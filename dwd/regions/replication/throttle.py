@@ -1,9 +1,10 @@
 """Enforces the configured bandwidth limit for replication to each region.
 
-Nodes do not coordinate. A node's share of the limit is the fraction of the backlogged shards that it leads.
+Nodes do not coordinate, and each takes a share of the limit. A node that leads a third of the shards with a backlog
+gets a third of the limit.
 
-Hazard: nodes see each other's backlogs one scan late (`dwd.regions.replication.lag_watch`). They may exceed the limit
-for that long.
+Hazard: the shares are computed from cached backlogs (`dwd.regions.replication.lag_watch`). Until that cache is
+refreshed, the nodes together may exceed the limit.
 """
 
 from __future__ import annotations

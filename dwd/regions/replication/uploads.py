@@ -1,6 +1,7 @@
 """Lists a bucket's multipart uploads from all regions, since an upload can be continued through any region.
 
-A region that does not answer is left out and named, so that a listing works during a partition.
+A listing also works during a partition. It then omits the uploads of the regions that do not answer, and names those
+regions.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Derives each region's health, and the kind of network partition, from the reachability matrix."""
+"""Derives each region's health, and the kind of network partition, from reports of which regions reach each other."""
 
 from __future__ import annotations
 
@@ -134,8 +134,8 @@ class Matrix:
     def should_take_over(self, region: Region) -> bool:
         """Returns whether an automatic failover of `region` is due, with the local region as its target.
 
-        A voter on release 1.1 does not know that it is the preferred target. So the region that 1.1 would choose also
-        acts, after twice the delay.
+        Release 1.1 ranks the targets differently, so the preferred target may never act if it runs that release. As a
+        fallback, the region that 1.1 would choose also takes over, but only after twice the delay.
         """
         own, seconds = self.federation.own, self.federation.charter.auto_failover_seconds
         if self.choose_failover_target(region) == own:

@@ -1,4 +1,7 @@
-"""Finds what stands in the way of a failover besides configuration: state, replication and capacity."""
+"""Finds obstacles to a failover in the regions' state, replication backlog and free capacity.
+
+Differences in configuration are found by `differences.py`.
+"""
 
 from __future__ import annotations
 

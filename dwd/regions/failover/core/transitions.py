@@ -1,12 +1,15 @@
-"""The state transitions that failovers make in the federation config.
+"""The changes that failovers make to a region's state in the federation config.
 
     ACTIVE --begin--> DRAINING --switch, cancel, reopen--> ACTIVE
     any    --fence--> FENCED   --readmit-----------------> ACTIVE
 
+A DRAINING or FENCED region is closed to writes. The config also holds a record of each recent failover.
+
 Invariants:
-* each transition may be applied twice or late: the record of its failover says whether it is still due;
-* a source region is closed while its failover's record is RUNNING, and at most one record is RUNNING;
-* some region always takes writes.
+
+* It is safe to apply a transition twice or late. The failover's record shows whether the transition is still needed.
+* A failover's source region is closed while its record is RUNNING. At most one record is RUNNING.
+* At least one region always accepts writes.
 """
 
 from __future__ import annotations

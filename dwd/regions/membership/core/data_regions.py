@@ -1,7 +1,9 @@
-"""Detects changes to the data-region list, which a witness region is not allowed to change.
+"""Detects changes to the data-region list, the part of the federation config that says which regions receive data.
 
-That list is the part of the federation config that says which regions receive objects and accounts. Source:
-docs/design/regions.md.
+Data means objects and accounts. A witness region only votes and stores no objects, so it is not allowed to change this
+list.
+
+Source: docs/design/regions.md.
 """
 
 from __future__ import annotations

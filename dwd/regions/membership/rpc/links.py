@@ -1,10 +1,11 @@
 """Sends requests between regions as unary gRPC calls, with one method per request type.
 
-The listener trusts the CAs of all regions. It is therefore separate from the cluster's listener, and serves no node or
-operator API. A channel to a region trusts only that region's CAs.
+The listener for these calls trusts the CAs of all regions. It is therefore separate from the cluster's own listener,
+and serves no node or operator API. An outgoing channel to a region trusts only that region's CAs.
 
-Large requests are striped over dedicated connections. Linux buffers at most 4 MiB per connection by default, and gRPC's
-initial window is similar. So one connection cannot fill a high-latency link. Small requests use a separate connection.
+One connection cannot fill a high-latency link: Linux buffers at most 4 MiB per connection by default, and gRPC's
+initial window is similar. Large requests are therefore spread over several connections, called stripes. Small requests
+use a separate connection.
 """
 
 from __future__ import annotations
