@@ -1,4 +1,7 @@
-"""Converts the entries of a cluster file to and from JSON. Invariant: the output never contains a secret."""
+"""Converts the entries of a cluster configuration file to and from JSON. An entry describes one resource.
+
+Invariant: the output never contains a secret.
+"""
 
 from __future__ import annotations
 

@@ -28,7 +28,7 @@ RELIEF = 0.8
 """After a move off a busy node, both nodes' loads must be at most this share of the source's current load."""
 NODES_A_ZONE = 8
 TRIES_MAX = 32
-"""NODES_A_ZONE and TRIES_MAX limit the nodes and moves that are examined in a large cluster."""
+"""The maximum number of moves examined in a large cluster. NODES_A_ZONE likewise limits the nodes per zone."""
 
 
 @frozen

@@ -1,9 +1,13 @@
-"""Detects on every node that the control group has lost its quorum, and sends that alert without the outbox.
+"""Detects on every node that the control group has lost its quorum, and sends the alert about that directly.
 
-The nodes have a fixed order, voters first. The first reachable one is the speaker, which notifies every channel. The
-other voters notify only channels that merge messages by dedup key, in case the speaker cannot reach them.
+Other alerts are queued in the control group (the outbox), which is impossible without a quorum.
 
-A leader that cannot write to the group sends the same alert to every channel, because no other node knows of it.
+To limit duplicates, the nodes have a fixed order, voters first. The first reachable node is the *speaker*, which
+notifies every channel. The other voters send the alert too, in case the speaker cannot reach a channel. They use only
+channels that merge messages with the same deduplication key.
+
+A leader that cannot write to the control group sends the same alert to every channel. The other nodes still see a
+leader, so they do not notice that failure.
 """
 
 from __future__ import annotations

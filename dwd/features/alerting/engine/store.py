@@ -1,12 +1,12 @@
-"""Stores the engine's state as records in the control group, and changes it one transaction at a time.
+"""Stores the alert engine's state as records in the control group, and changes it one transaction at a time.
 
     alerts/head              the root record, which every change rewrites with compare-and-swap
-    alerts/open/KIND/NAME    alerts, incidents, deliveries, silences, policies, tunings, and the keys of reports
+    alerts/open/KIND/NAME    alerts, incidents, deliveries, silences, policies, rule overrides and report keys
     alerts/message/NUMBER    a message body, deleted with its last delivery
     alerts/history/NUMBER    the latest resolved alerts
 
-Invariant: the head's revision identifies the state of all other records, and is read before them. A read that
-overlaps a change therefore has a stale revision, and any write based on that read is rejected.
+Invariant: the revision of alerts/head identifies the state of all other records, and is read before them. If a change
+happens during a read, the reader is left with an old revision. Any write based on that read is then rejected.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Declares the cluster state gauges. Each reports 0 while healthy, so a missing series indicates a problem."""
+"""Declares the gauges that describe the cluster's state for alert rules.
+
+A gauge reports a value even while all is well, usually 0. A missing series therefore indicates a reporting problem.
+"""
 
 from collections.abc import Iterator, Mapping
 

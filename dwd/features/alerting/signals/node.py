@@ -1,4 +1,7 @@
-"""Computes the gauges that each node reports about itself. They come from memory, so no hibernating group wakes."""
+"""Computes the gauges that each node reports about itself.
+
+The values are read from memory, so computing them does not wake idle Raft groups.
+"""
 
 from __future__ import annotations
 

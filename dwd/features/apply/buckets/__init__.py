@@ -1,1 +1,1 @@
-"""Buckets as entries of a cluster file."""
+"""Exports and applies the bucket entries of a cluster configuration file."""

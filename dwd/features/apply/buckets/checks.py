@@ -1,4 +1,7 @@
-"""Detects in advance what the cluster would reject in a bucket's entry. Every check raises InvalidArgument."""
+"""Validates a bucket's entry in a cluster configuration file, so that errors are found before any change is made.
+
+Every check raises InvalidArgument.
+"""
 
 from __future__ import annotations
 
@@ -48,8 +51,8 @@ def check_access(
 ) -> list[str]:
     """Validates the access settings, and returns warnings.
 
-    An entry may combine a public policy or ACL with a public access block. A bucket has both if the block was set last,
-    and its exported entry must be valid.
+    An entry may combine a public policy or ACL with a public access block. An existing bucket has both if the block was
+    set after the policy or ACL. Exporting such a bucket must produce a valid entry.
     """
     warnings = []
     wanted, is_classic = change.wanted, CLASSIC_BUCKETS.effective_value(context.meta.view.topology())

@@ -1,4 +1,4 @@
-"""The entry of a bucket in a cluster file."""
+"""Defines the fields that describe a bucket in a cluster configuration file."""
 
 from __future__ import annotations
 

@@ -1,13 +1,15 @@
-"""Creates the audit log's key and Raft group, once, when the control group has reached the required version.
+"""Creates the audit log's signing key and Raft group, as soon as the control group's version supports them.
 
-    1. the control leader stores a new key in the control group, and names itself the bootstrap node
-    2. that node creates the audit group, with itself as the only voter
-    3. that node tells the control group that the audit group exists
+1. The control group's leader stores a new key in the control group, and names itself the bootstrap node.
+2. The bootstrap node creates the audit group, with itself as the only voter.
+3. The bootstrap node records in the control group that the audit group exists.
 
-Invariant: there is never a second group. Only the bootstrap node creates the group, which accepts no members or
-records before step 3. Until then, that node can start over if it loses its disk, or be replaced if it is removed.
+Invariant: there is never a second audit group. Only the bootstrap node creates the group, and no other node adds
+members or records before step 3. Until then, the bootstrap node can safely start over if it loses its disk. If it is
+removed from the cluster, another node takes its place.
 
-If all replicas are lost, restarting the log undoes step 3. The node records the restart before repeating that step.
+If all replicas are lost, an operator can restart the log, which undoes step 3. The bootstrap node then creates a new
+group, writes an event about the restart into the new log, and repeats step 3.
 """
 
 from __future__ import annotations

@@ -1,12 +1,14 @@
 """Manages and rotates the audit log's signing key, and runs the worker that signs Merkle roots.
 
-The control group keeps only the public half of a former key, and the last root that it may have signed. Readers verify
-older roots against those, and sign them again with the current key. A root's digest excludes its signature, so anchors
-stay valid, and one key verifies a whole export.
+After a rotation, the control group keeps only the former key's public half and `last_root`. That is the number of the
+last root that the key may have signed. Readers verify older roots against those two values, and sign the roots again
+with the current key. One key therefore verifies a whole export. A root's digest excludes its signature, so attestations
+of the root by external services (anchors) stay valid.
 
-Invariant: no root that a former key legitimately signed is beyond its `last_root`. A signer reads the key from the
-control group's quorum after it has seen the root. `last_root` is read from the audit group's quorum after the key has
-changed.
+Invariant: a former key never legitimately signed a root beyond its `last_root`. The order of reads ensures this. A
+signer first sees a root, and only then reads the key from the control group's quorum. If it gets the former key, the
+root therefore existed before the rotation. `last_root` is read from the audit group's quorum after the rotation, so it
+includes that root.
 """
 
 from __future__ import annotations

@@ -14,7 +14,10 @@ class AuditLog(Protocol):
     """Accepts audit events, on the event loop. An event may be passed already encoded."""
 
     def note(self, event: AuditEvent | bytes) -> None:
-        """Queues an event without waiting or raising. It reaches the log soon, or waits in this node's spool."""
+        """Queues an event without waiting or raising.
+
+        The event soon reaches the log. If the log is unavailable, the event waits on this node's disk (the spool).
+        """
         ...
 
     async def record(self, event: AuditEvent | bytes) -> None:

@@ -1,7 +1,8 @@
-"""Watches the audit log's size and this node's data disk, and decides whose audited requests to refuse.
+"""Decides whose audited requests to refuse when the audit log runs low on space.
 
-A voter that is low on space reports that in the control group, and every node reads its local replica. A node also
-checks its own disk, which holds its spool. So the limit needs no quorum, and adds no call to a request.
+A voter of the audit log's Raft group reports a space shortage in the control group. Every node reads those reports from
+its local replica. Each node also checks its own data disk, where it stores the events that it has not sent yet. The
+decision therefore needs no quorum, and adds no remote call to a request.
 """
 
 from __future__ import annotations

@@ -1,10 +1,11 @@
 """Appends this node's events to the audit log: in batches, in order, and exactly once.
 
-One task sends a batch at a time, and retries until the log has it. Another writes waiting batches to the spool. Neither
-is a worker, because operators must not pause them, and neither runs while there are no events.
+One task sends a batch at a time, and retries until the log has it. Another task saves waiting batches to the spool, a
+directory on this node's disk. They are plain tasks rather than background workers, because operators can pause workers.
+Both sleep while there are no events.
 
-Hazard: a crash loses queued events that are neither committed nor spooled, about a second's worth at most. The next
-start records that in the log.
+Hazard: a crash loses the queued events that are neither committed nor spooled, about a second's worth at most. At its
+next start, the node records in the log that events may have been lost.
 """
 
 from __future__ import annotations
@@ -57,7 +58,7 @@ Callers share timers, because a timer for each caller would cost more than encod
 RETRY_SECONDS = 0.25
 SAVE_SECONDS = 0.5
 BATCHES_UNSAVED_MAX = 2
-"""The backlog is written to disk when a batch has waited for SAVE_SECONDS, or there are more batches than this."""
+"""The number of waiting batches above which they are written to disk at once, rather than after SAVE_SECONDS."""
 LAST_SECONDS = 0.5
 """How long a stopping node waits for the audit log before it spools the remaining events."""
 

@@ -1,10 +1,11 @@
 """Queries the audit log's replicas, and trusts a result when two of them agree.
 
-Each replica checks what it reads against the hash chain. Only a second replica can expose a forger who recomputed the
-hashes on one disk. A node that finds a corrupt replica has all of them scanned and compared. The group's leader then
-replaces the corrupt one (`dwd.meta.workers.checkpoint`).
+Each replica checks what it reads against the hash chain. An attacker with access to one disk could recompute the hashes
+there, so only a comparison with a second replica exposes a forgery. A node that finds a corrupt replica asks for all
+replicas to be scanned and compared. The Raft group's leader then replaces the corrupt one
+(`dwd.meta.workers.checkpoint`).
 
-Hazard: if only one replica responds, its own check is the only protection.
+Hazard: if only one replica responds, its result is accepted. Only that replica's own hash check then protects it.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Defines the alert engine's whole state as one value, and the draft in which it is changed."""
+"""Defines the alert engine's whole state as one value, and the mutable copy (`Draft`) in which changes are made."""
 
 from __future__ import annotations
 

@@ -1,10 +1,13 @@
 """Groups alerts into incidents, and decides which notifications each channel receives.
 
+An incident is a set of alerts that are sent together, under one deduplication key. A *trigger* message opens it, and a
+*resolution* message closes it. A *pager* is a channel that tracks incidents itself, such as PagerDuty.
+
 Invariants:
-* a channel that is sent an incident's trigger is also sent its resolution, despite any later muting or change;
-* an incident that is acknowledged, or was sent to a pager, accepts no new alerts. They open a new incident, because a
-  pager ignores a known dedup key, and dwd does not see acknowledgments made in the pager. Only in an alert storm do
-  they join the latest incident that paged.
+* A channel that is sent an incident's trigger is also sent its resolution, despite any later muting or change.
+* An incident accepts no new alerts once it is acknowledged or was sent to a pager. New alerts open a new incident. A
+  pager would not page again for a known key, and dwd cannot see whether someone acknowledged the incident there. The
+  exception is an alert storm, in which new alerts join the latest incident.
 """
 
 from __future__ import annotations
@@ -27,9 +30,9 @@ PER_RULE_MAX = 5
 """The limit on a rule's open alert groups. Beyond it, the rule's alerts share one group, whatever their labels."""
 UPDATE_MS_MIN = 30 * 1000
 UPDATE_MS_MAX = 5 * 60 * 1000
-"""The bounds on the delay before further alerts of a group are sent.
+"""The longest delay before further alerts of a group are sent.
 
-The delay doubles with each update or new incident.
+The delay starts at UPDATE_MS_MIN, and doubles with each update or new incident.
 """
 STORM_INCIDENTS = 5
 STORM_PAGE_MS = 60 * 60 * 1000

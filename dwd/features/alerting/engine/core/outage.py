@@ -1,6 +1,7 @@
-"""Builds the alert for a lost control group quorum. Nothing can be written then, so nodes send it directly.
+"""Builds the alert that says that the control group has lost its quorum.
 
-All nodes use the same dedup key. Once the quorum is back, each node that sent it queues the resolution.
+The alert cannot be stored or queued without a quorum, so nodes send it directly. All nodes use the same deduplication
+key, so receivers can merge the copies. Once the quorum is back, each node that sent the alert queues its resolution.
 """
 
 from __future__ import annotations

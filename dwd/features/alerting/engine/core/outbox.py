@@ -1,9 +1,12 @@
-"""Builds and queues notifications. A delivery stays queued until its channel accepts it or an operator drops it.
+"""Builds notifications, and queues them in the outbox until they are delivered.
+
+A *delivery* is one message for one channel. It stays queued until the channel accepts it or an operator drops it. A
+delivery that was refused, or failed too often, is a *dead letter*.
 
 Invariants:
-* the deliveries of one channel and dedup key are made in order: only the first that is not a dead letter may be
-  tried. If all are dead letters, only the last may be tried;
-* a superseded notification is never sent. Delivering a resolution cancels the incident's earlier deliveries.
+* Deliveries with the same channel and deduplication key are made in order. Only the first one that is not a dead letter
+  may be tried. If all are dead letters, only the last may be tried.
+* A superseded notification is never sent. Delivering an incident's resolution cancels its earlier deliveries.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Decides whether an alert is muted by a silence, by maintenance, or by another alert that inhibits it.
 
-A muted alert still changes state, and is listed. It is sent as soon as nothing mutes it.
+Muting only suppresses notifications. A muted alert still changes state and appears in listings. It is sent as soon as
+nothing mutes it.
 """
 
 from __future__ import annotations

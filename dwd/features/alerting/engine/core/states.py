@@ -1,7 +1,9 @@
-"""The states of an alert: pending, firing, acknowledged, resolved.
+"""Moves alerts between the states pending, firing, acknowledged and resolved.
 
-    (none) --holds--> pending --held for `for_seconds`--> firing --operator--> acknowledged
-    pending --clear--> (none)      firing, acknowledged --clear for `clear_seconds`, or operator--> resolved
+* An alert becomes pending when its rule's condition becomes true. It is dropped if the condition becomes false again.
+* A pending alert fires once the condition has been true for `for_seconds`.
+* A firing alert becomes acknowledged when an operator acknowledges it.
+* A firing or acknowledged alert is resolved once the condition has been false for `clear_seconds`, or by an operator.
 
 Invariant: missing data changes no state. If a rule cannot be evaluated, its alerts neither fire nor are resolved.
 """

@@ -1,9 +1,10 @@
-"""Defines the records that the engine stores in the control group.
+"""Defines the records that the alert engine stores in the control group.
 
-There are two kinds of time. Fields that end in `unix_ms` are for people and for the calendar. Fields that end in
-`steady_ms` are for timers: steady time is the wall clock plus an offset that cancels its jumps (`Head.offset_ms`).
+There are two kinds of time. Fields that end in `unix_ms` hold wall clock time, for display and for calendar dates.
+Fields that end in `steady_ms` are for timers. Steady time is the wall clock plus an offset that cancels its jumps
+(`Head.offset_ms`).
 
-Hazard: these types are stored. They may only gain fields, and those need defaults.
+Hazard: existing records must stay readable. Fields may only be added, and each new field needs a default.
 """
 
 from __future__ import annotations
@@ -110,7 +111,7 @@ class Incident:
     opened_steady_ms: int
     title: str = ""
     labels: Labels = ()
-    """The title and the labels that were sent last."""
+    """The labels of the last message sent. `title` is that message's title."""
     told: tuple[str, ...] = ()
     told_steady_ms: int = 0
     updates: int = 0

@@ -33,7 +33,7 @@ TAGS_MAX = 20
 COMMAND_MAX = 2_000
 LABELS_MAX = 16
 LABEL_MAX = 180
-"""These limits keep the details below OpsGenie's maximum of 8,000 characters."""
+"""The size limit of one label. With the limits above, an alert's details stay below OpsGenie's 8,000 characters."""
 _HTML = str.maketrans({"<": "&lt;"})
 """Escapes "<", because OpsGenie renders HTML tags. Nothing else is escaped, because the text is also sent as SMS."""
 _ALIAS = re.compile(r"[A-Za-z0-9][A-Za-z0-9._:-]{0,511}")
