@@ -58,7 +58,10 @@ Callers share timers, because a timer for each caller would cost more than encod
 RETRY_SECONDS = 0.25
 SAVE_SECONDS = 0.5
 BATCHES_UNSAVED_MAX = 2
-"""The number of waiting batches above which they are written to disk at once, rather than after SAVE_SECONDS."""
+"""The number of waiting batches above which they are written to disk, even if they are recent.
+
+The backlog is checked every SAVE_SECONDS. It is also written if a batch has been waiting since the previous check.
+"""
 LAST_SECONDS = 0.5
 """How long a stopping node waits for the audit log before it spools the remaining events."""
 
