@@ -49,7 +49,7 @@ class DeviceMonitor:
         all_are_new = all(slot.id is None for slot in opener.slots)
         await opener.scan_markers()
         for slot in opener.slots:
-            self._under_way[slot] = self._tasks.spawn(opener.open(slot, at_start=True), name=str(slot.path))
+            self._under_way[slot] = self._tasks.spawn(self._try_open(slot), name=str(slot.path))
         pending = set(self._under_way.values())
         while pending:
             seconds = NEXT_DEVICE_SECONDS if any(slot.device for slot in opener.slots) else FIRST_DEVICE_SECONDS
@@ -87,9 +87,15 @@ class DeviceMonitor:
                 await self._check_open(slot, slot.device)
             except (DwError, OSError) as error:
                 _log.warning("device is still out of service", path=str(slot.path), error=str(error))
-        failure = await self.opener.open(slot) if slot.device is None else None
+        failure = await self._try_open(slot) if slot.device is None else None
         self._failures[slot] = self._failures[slot] + 1 if failure and slot.content is Content.DEVICE else 0
         return failure
+
+    async def _try_open(self, slot: DeviceDir) -> DwError | None:
+        try:
+            return await self.opener.open(slot)
+        except (Conflict, VersionRefused) as error:
+            return error
 
     async def _check_open(self, slot: DeviceDir, device: OwnDevice) -> None:
         alarm = asyncio.get_running_loop().call_later(HUNG_SECONDS, setattr, slot, "is_hung", True)

@@ -20,7 +20,7 @@ from typing import TypeVar
 import structlog
 
 from dwd.base.clock import Rng
-from dwd.base.errors import Busy, Conflict, DwError, NoSpace, StorageFailed
+from dwd.base.errors import Busy, Conflict, DwError, NoSpace, StorageFailed, VersionRefused
 from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, DeviceId, hex_id
 from dwd.blocks.devices.device_facts import DeviceOptions, DeviceState
@@ -110,10 +110,14 @@ class DeviceOpener:
             with suppress(Conflict):
                 self._assign_device(slot, marker.device, inspection)
 
-    async def open(self, slot: DeviceDir, *, at_start: bool = False) -> DwError | None:
-        """Opens the directory's device. On failure, returns the error and stores its message in `slot.reason`."""
+    async def open(self, slot: DeviceDir) -> DwError | None:
+        """Opens the directory's device. On failure, stores the error's message in `slot.reason`.
+
+        Returns the error if the disk is at fault. Raises Conflict or VersionRefused if the directory belongs to another
+        daemon, another cluster or a later release.
+        """
         try:
-            await self._open(slot, at_start=at_start)
+            await self._open(slot)
         except DwError as error:
             failure = error
         except OSError as error:
@@ -122,11 +126,13 @@ class DeviceOpener:
             slot.reason = ""
             return None
         finally:
-            slot.may_format = False
+            slot.may_format = slot.is_starting = False
         if slot.reason != failure.message:
             slot.reason = failure.message
             facts = {"path": str(slot.path), "code": failure.code, "reason": slot.reason, "hint": failure.hint}
             _log.error("device out of service", **facts)
+        if isinstance(failure, Conflict | VersionRefused):
+            raise failure
         return failure
 
     async def has_marker(self, slot: DeviceDir) -> bool:
@@ -173,7 +179,7 @@ class DeviceOpener:
             displaced = tuple(other for other in known.displaced if other != device)
             self.known.update(path, replace(known, displaced=displaced))
 
-    async def _open(self, slot: DeviceDir, *, at_start: bool) -> None:
+    async def _open(self, slot: DeviceDir) -> None:
         setup, previous = self._setup, slot.content
         try:
             inspection = await self._inspect(slot)
@@ -182,7 +188,7 @@ class DeviceOpener:
             raise
         marker, replaced = inspection.marker, slot.id
         if marker is None:
-            await self._require_formattable(slot, inspection, previous, at_start=at_start)
+            await self._require_formattable(slot, inspection, previous)
             marker = await self._run_in_pool(
                 slot, partial(format_device, setup.files, slot.path, setup.cluster, setup.rng)
             )
@@ -208,25 +214,23 @@ class DeviceOpener:
         if inspection.marker is None and replaced is not None and replaced in self.known.entries[slot.path].displaced:
             slot.given_up += (replaced,)
 
-    async def _require_formattable(
-        self, slot: DeviceDir, inspection: Inspection, previous: Content, *, at_start: bool
-    ) -> None:
+    async def _require_formattable(self, slot: DeviceDir, inspection: Inspection, previous: Content) -> None:
         """Classifies a directory without a marker. Raises StorageFailed unless it may become a new device now."""
         setup, known = self._setup, self.known.entries.get(slot.path)
         if known is None:
-            if at_start:
+            if slot.is_starting:
                 return
             slot.content = Content.UNKNOWN
             raise StorageFailed("node.device_missing", slot.reason, hint="restart the node to format the directory")
         slot.content = Content.MISSING
-        went_with_data = at_start and setup.data_is_fresh and slot.path.is_relative_to(setup.paths.data)
+        went_with_data = slot.is_starting and setup.data_is_fresh and slot.path.is_relative_to(setup.paths.data)
         inspection.require_empty_disk(known, may_be_absent=went_with_data or known == _UNKNOWN)
         if went_with_data:
             await self._run_in_pool(slot, partial(setup.files.make_directory, slot.path))
         if inspection.seems_unmounted(known):
             slot.content = Content.MOUNT_POINT
         else:
-            slot.content = Content.EMPTY if at_start or previous is Content.EMPTY else Content.EMPTIED
+            slot.content = Content.EMPTY if slot.is_starting or previous is Content.EMPTY else Content.EMPTIED
         if not slot.may_format or slot.content is not previous:
             restart = " and restart the node" if slot.content is Content.MOUNT_POINT else ""
             raise StorageFailed(

@@ -83,6 +83,8 @@ class DeviceDir:
     """
     rejected: str = ""
     """Why the cluster does not use the device that is open here."""
+    is_starting: bool = True
+    """True until the first attempt at opening has ended. Only that attempt formats a newly configured directory."""
 
     @property
     def is_empty(self) -> bool:

@@ -12,7 +12,7 @@ from dwd.node.blocks.devices import DeviceSet
 async def open_devices(setup: DeviceSetup, opener: DeviceOpener) -> DeviceSet:
     """Opens every directory. Raises Conflict or VersionRefused if one belongs to another daemon or cluster."""
     await opener.scan_markers()
-    errors = await asyncio.gather(*(opener.open(slot, at_start=True) for slot in opener.slots), return_exceptions=True)
+    errors = await asyncio.gather(*(opener.open(slot) for slot in opener.slots), return_exceptions=True)
     devices = DeviceSet(opener.slots, setup.starts)
     for error in errors:
         if error is not None and (isinstance(error, Conflict | VersionRefused) or not isinstance(error, DwError)):

@@ -449,3 +449,19 @@ async def test_devices_open_without_a_monitor_as_in_1_2(site, d0):
     devices = await open_devices(setup, opener)
     assert [opened.id for opened in devices.list_open_devices()] == [device]
     assert await opener.has_marker(opener.slots[0])
+
+
+async def test_opener_can_be_overridden_and_called_as_in_1_2(site, d0, d1, monkeypatch):
+    inherited, refused = DeviceOpener.open, []
+
+    async def override(self, slot):
+        try:
+            await inherited(self, slot)
+        except VersionRefused:
+            refused.append(slot.path)
+            raise
+
+    monkeypatch.setattr(DeviceOpener, "open", override)
+    format_device(site.files, d0, ClusterId("cd" * 16), SystemRng())
+    slots = await site.start(d0, d1, settle=False)
+    assert (refused, slots[1].device.serves) == ([d0], True)
