@@ -161,7 +161,7 @@ class Movement:
     def survivals(self) -> tuple[Survival, ...]:
         """The failure tolerance of each profile, in the order of the loads."""
         changes = dict.fromkeys((load.profile, load.converted) for load in self._loads)
-        return tuple(self.compute_survival(profile, converted) for profile, converted in changes)
+        return tuple(self._compute_conversion_survival(profile, converted) for profile, converted in changes)
 
     @cached_property
     def bytes_after(self) -> dict[DeviceId, int]:
@@ -173,22 +173,8 @@ class Movement:
                 stored.update(dict.fromkeys(new, load.data_bytes // profile.data))
         return {device: size // self._partitions for device, size in stored.items()}
 
-    def compute_survival(self, profile: Profile, converted: Profile | None = None) -> Survival:
-        """Returns the blocks' failure tolerance during the change.
-
-        A conversion replaces a block atomically, so old and new locations never mix.
-        """
-        if converted is not None and self._before is not None:
-            before = self._compute_losses(
-                profile.parity, {(old,) for old, _ in self._iter_placements(profile.fragments)}
-            )
-            after = self._compute_losses(
-                converted.parity, {(new,) for _, new in self._iter_placements(converted.fragments)}
-            )
-            during = before.min_with(after)
-            return Survival(
-                profile=profile, before=before, during=during, at_worst=during, after=after, converted=converted
-            )
+    def compute_survival(self, profile: Profile) -> Survival:
+        """Returns the failure tolerance of the profile's blocks before, during and after the change."""
         pairs = list(set(self._iter_placements(profile.fragments)))
         parity = profile.parity
         after = self._compute_losses(parity, ((new,) for _, new in pairs))
@@ -198,6 +184,22 @@ class Movement:
         mixed = self._compute_losses(parity, ((old, new) for old, new in pairs if old != new))
         during = before.min_with(after)
         return Survival(profile=profile, before=before, during=during, at_worst=mixed.min_with(during), after=after)
+
+    def _compute_conversion_survival(self, profile: Profile, converted: Profile | None) -> Survival:
+        """Like `compute_survival`, for blocks that may also be converted to another profile.
+
+        A conversion replaces a block atomically, so old and new locations never mix.
+        """
+        if converted is None or self._before is None:
+            return self.compute_survival(profile)
+        before = self._compute_losses(profile.parity, {(old,) for old, _ in self._iter_placements(profile.fragments)})
+        after = self._compute_losses(
+            converted.parity, {(new,) for _, new in self._iter_placements(converted.fragments)}
+        )
+        during = before.min_with(after)
+        return Survival(
+            profile=profile, before=before, during=during, at_worst=during, after=after, converted=converted
+        )
 
     @cached_property
     def _moved_bytes_and_slots(self) -> tuple[int, int]:
