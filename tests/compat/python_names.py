@@ -56,6 +56,16 @@ def find_breaks(listing: Listing) -> Iterator[str]:
             yield from (f"{path} {problem}" for problem in _compare_calls(released, getattr(owner, member)))
 
 
+def find_extended_methods(listing: Listing) -> Iterator[str]:
+    """Yields the methods that have gained a parameter, which an override written for the release would reject."""
+    for path, released in listing.items():
+        module, _, name = path.partition(":")
+        class_name, _, member = name.rpartition(".")
+        method = getattr(getattr(import_module(module), class_name, None), member, None) if class_name else None
+        if released and (present := _describe_call(method)) and set(present["keywords"]) - set(released["keywords"]):
+            yield method.__qualname__
+
+
 def _compare_calls(released: Call, value: Any) -> Iterator[str]:
     if (present := _describe_call(value)) is None:
         yield "cannot be called"

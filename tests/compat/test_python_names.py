@@ -7,7 +7,7 @@ from importlib.util import module_from_spec, spec_from_file_location
 
 import pytest
 
-from tests.compat.python_names import find_breaks, list_module
+from tests.compat.python_names import find_breaks, find_extended_methods, list_module
 from tests.compat.releases import KEPT, PYTHON_NAMES, RELEASES
 
 WORKER = "dwd.features.sql.worker"
@@ -24,6 +24,26 @@ TIE_BREAKS = {
     f"{TRANSLATION}.translator:translated does not take checks_quotients",
 }
 """With these and `TIE_MODULES`, 1.2 refused valid queries whose quotients were tied."""
+EXTENDED_METHODS = {
+    # dwd passes the new argument only to overrides that take it (`dwd.base.former_keywords`).
+    "AccessControl.set_policy",
+    "Device.get",
+    "LocalHistory.sample",
+    "Presence.asked",
+    "Volumes.find_and_read",
+    "Volumes.read",
+    # dwd passes it only for a request with a condition, which no client of 1.2 sends.
+    "Objects.delete_version",
+    "Objects.set_document",
+    # dwd passes it only to objects that it has built itself.
+    "Hibernation.tick",
+    "LineNormalizer.normalize_blocks",
+    "Listeners.open",
+    "SingleSignOn.enable",
+    # It is a former name of a parameter.
+    "WriteFaults.record",
+}
+"""Methods that have gained a parameter since the last release, with the reason why overrides keep working."""
 SAMPLE = """
 LIMIT, OTHER = 1, 2
 def read(key, offset=0, *, deadline): ...
@@ -33,14 +53,22 @@ class Store:
 """
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("release", RELEASES[RELEASES.index("1.1.0") :])
-def test_no_released_name_or_parameter_is_lost(release):
+def read_listing(release):
     listing = json.loads(lzma.decompress((KEPT / release / PYTHON_NAMES).read_bytes()))
     assert len(listing) > 2000
     removed = tuple(f"{TRANSLATION}.{module}:" for module in TIE_MODULES)
-    listing = {path: call for path, call in listing.items() if not path.startswith(removed)}
-    breaks = sorted(set(find_breaks(listing)) - TIE_BREAKS)
+    return {path: call for path, call in listing.items() if not path.startswith(removed)}
+
+
+@pytest.mark.slow
+def test_no_method_gains_a_parameter_that_would_break_an_override():
+    assert set(find_extended_methods(read_listing(RELEASES[-1]))) == EXTENDED_METHODS
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", RELEASES[RELEASES.index("1.1.0") :])
+def test_no_released_name_or_parameter_is_lost(release):
+    breaks = sorted(set(find_breaks(read_listing(release))) - TIE_BREAKS)
     assert not breaks, "\n".join(["Bring these back (docs/compatibility.md).", *breaks])
 
 
