@@ -182,7 +182,7 @@ class Background:
             )
 
     def start(self, addresses: NodeAddresses) -> None:
-        """Starts all workers. Those that need metadata start once this node has the control group's state."""
+        """Starts all workers. Those that need metadata wait for it, and those for leaders idle on other nodes."""
         self.network.whereabouts.set_own_address(addresses.grpc)
         self._start_local_workers()
         self.storage.host.purges.shards = MetaBlockOwner(self.metadata.client, self.catalogue)
