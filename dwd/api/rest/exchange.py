@@ -51,7 +51,7 @@ IDEMPOTENCY_KEY = register_field(
 )
 JSON_DEPTH_MAX = 16
 JSON_VALUES_MAX = 4_000
-"""The most values in a JSON body. They are converted without yielding, which takes a few milliseconds."""
+"""The most values in a JSON body. Converting this many blocks the event loop for a few milliseconds."""
 BodyT = TypeVar("BodyT", bound="RequestBody")
 _BODY_HEADERS = ("content-length", "transfer-encoding", "content-md5")
 _SHA256 = re.compile(r"(?:^|,)\s*sha-256=:([A-Za-z0-9+/=]+):\s*(?=$|,|;)")
@@ -116,7 +116,10 @@ class Exchange:
         require_token_access(self.bearer.role, self.bearer.scopes, need, bucket, start)
 
     def require_bucket_scope(self, need: Need, bucket: str) -> None:
-        """Raises PermissionDenied unless the token covers part of the bucket. Keys must be checked separately."""
+        """Raises PermissionDenied unless the token's role allows `need` and its scopes include some part of the bucket.
+
+        The caller must still check each key with `require`.
+        """
         require_token_access(self.bearer.role, (), need, bucket)
         if not covers_bucket(self.bearer.scopes, bucket):
             require_token_access(self.bearer.role, self.bearer.scopes, need, bucket)
@@ -176,7 +179,10 @@ class Exchange:
         return key
 
     def refuse_idempotency_key(self) -> None:
-        """Raises InvalidArgument rest.idempotency_not_offered if a key was sent, so it is not silently ignored."""
+        """Raises InvalidArgument rest.idempotency_not_offered if the request has an Idempotency-Key header.
+
+        Operations that do not support the header call this, so that the header is not silently ignored.
+        """
         if "idempotency-key" in self.head.headers:
             raise InvalidArgument(
                 "rest.idempotency_not_offered",

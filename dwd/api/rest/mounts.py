@@ -1,4 +1,7 @@
-"""Lets another package answer all requests below a path of the admin listener, with an authentication of its own."""
+"""Lets another package, such as the web console, serve all requests under one path prefix of the admin listener.
+
+The mounted handler authenticates those requests itself.
+"""
 
 from __future__ import annotations
 

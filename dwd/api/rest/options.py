@@ -58,7 +58,8 @@ class RestOptions:
     def find_client(self, peer: Sender, headers: Mapping[str, str]) -> Sender:
         """Returns the client as access policies see it, using the forwarding headers of trusted proxies.
 
-        The headers are ignored if the proxy may only be passing TLS through, because it then cannot vouch for them.
+        The headers are ignored on a TLS connection unless `tls_proxy` is set. The proxy may be forwarding the encrypted
+        stream unchanged, and then the client could have forged them.
         """
         if self.tls_proxy:
             peer = replace(peer, proxy_tls=True)

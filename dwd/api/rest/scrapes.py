@@ -58,7 +58,9 @@ class Scrapes:
         return await self.build_reply(form, gzip=encodings.get("gzip", 0.0) > 0, by_bucket=by_bucket)
 
     async def build_reply(self, form: Form, *, gzip: bool, by_bucket: bool = False) -> Reply:
-        """Returns all metrics recorded before this call, including those of gateway workers."""
+        """Returns a reply with all metrics recorded before this call, including those of the S3 gateway's worker
+        processes.
+        """
         text = await self._render_fresh(form, gzip=gzip, by_bucket=by_bucket)
         headers = {"Content-Type": form.value, "Vary": "Accept, Accept-Encoding"}
         if gzip:

@@ -356,7 +356,7 @@ class RestServer:
             raise error
 
     def _refuse(self, error: DwError, record: AccessRecord, *, for_operator: bool = False, once: bool = False) -> Reply:
-        """Builds the error reply. `once` means that the request is idempotent, so it is safe to retry."""
+        """Builds the error reply. `once` means that the request has an Idempotency-Key, so it is safe to retry."""
         repeatable = once or record.method != "POST"
         problem = build_problem_document(error, record.request_id, for_operator=for_operator, repeatable=repeatable)
         record.error = error.code

@@ -37,9 +37,9 @@ GETS_AT_ONCE = 8
 BLOB_BYTES_MAX = 256 * KIB
 """The largest blob that a batch returns. A larger blob must be streamed in a request of its own."""
 WINDOW_BYTES = GETS_AT_ONCE * BLOB_BYTES_MAX * 8 // 3
-"""The memory for one window: the blobs of a batch that are read concurrently.
+"""The memory reserved for the GETS_AT_ONCE blobs that a batch reads concurrently.
 
-Base64 adds a third, and the encoded content is held twice, in the documents and in their JSON.
+Base64 adds a third to their size. The encoded content is held twice: in `WholeBlob` objects and in their JSON text.
 """
 DELETES_AT_ONCE = 32
 """How many deletes of a batch run concurrently.
@@ -82,7 +82,7 @@ class Deleted(Document):
 async def map_in_windows(
     keys: Sequence[str], size: int, work: Callable[[str], Coroutine[Any, Any, Result]]
 ) -> AsyncGenerator[list[Result], None]:
-    """Runs `work` on `size` keys at a time, and yields each window's results in key order."""
+    """Runs `work` concurrently on `size` keys at a time, and yields the results of each such group in key order."""
     for start in range(0, len(keys), size):
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(work(key)) for key in keys[start : start + size]]
@@ -174,8 +174,9 @@ async def handle_delete(exchange: Exchange) -> Reply:
 async def _stream_lines(exchange: Exchange, bucket: str, keys: list[str]) -> AsyncGenerator[Buffer, None]:
     """Reads the blobs in groups of GETS_AT_ONCE, and yields one chunk of JSON lines per group.
 
-    An empty chunk comes first, once the first group has been read. Each group reserves memory until the client has
-    received it. If the client is slow, other requests may borrow that reservation.
+    The first chunk is empty, and lets the caller wait for the first group before it sends the response headers. Each
+    group reserves memory until the client has received it. If the client is slow, other requests may borrow that
+    reservation.
     """
     budget = exchange.context.filling
     async with aclosing(map_in_windows(keys, GETS_AT_ONCE, lambda key: _read_blob(exchange, bucket, key))) as reading:

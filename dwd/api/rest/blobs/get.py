@@ -1,4 +1,4 @@
-"""GET and HEAD /api/v1/blobs/{bucket}/{key}: the bytes, a range of them, or only the headers."""
+"""GET /api/v1/blobs/{bucket}/{key} returns a blob's content, or a range of it. HEAD returns only its headers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Blob metadata in requests and responses: headers, parameters and the JSON document.
+"""Converts blob metadata to and from HTTP headers and JSON, and declares the parameters that blob operations share.
 
 `X-Meta-NAME` here and `x-amz-meta-NAME` in S3 refer to the same user metadata.
 """

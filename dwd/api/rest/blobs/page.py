@@ -1,4 +1,4 @@
-"""GET /api/v1/blobs/{bucket}: the blobs of a bucket, a page at a time."""
+"""GET /api/v1/blobs/{bucket} lists the blobs of a bucket, one page at a time."""
 
 from __future__ import annotations
 

@@ -65,7 +65,8 @@ class Problem(Document):
 def _read_field_docstrings(model: type) -> Iterator[tuple[str, str]]:
     """Yields each field's name and docstring.
 
-    The source comes from the module's loader, because an upgrade may have replaced the file.
+    The source code is read through the module's loader, not by path, because an upgrade may have replaced the file on
+    disk.
     """
     loader: Any = sys.modules[model.__module__].__loader__
     classes = (

@@ -69,8 +69,9 @@ class Answer:
 class Operation:
     """One REST operation, with a unique `name`.
 
-    `answers` lists the responses other than problem documents, by status. Empty `roles` means that no token is needed.
-    `without_control` allows the call while the local replica of the control group is stale.
+    `answers` lists the responses other than errors, by status. Empty `roles` means that no token is needed. Tokens are
+    checked against this node's copy of the cluster-wide state, which the control Raft group replicates. If
+    `without_control` is set, the call is allowed even while that copy is stale.
     """
 
     name: str

@@ -69,7 +69,8 @@ _PUBLIC_CODES = frozenset(
 )
 """The codes of errors whose details are shown to applications, and not only to operators.
 
-Applications choose their own consistency level. If it cannot be met, they need to know which regions answered.
+These errors mean that the cross-region consistency level that the application chose cannot be met. The application then
+needs to know which regions answered.
 """
 _SQL_PREFIX = "sql."
 """The prefix of SQL error codes.
