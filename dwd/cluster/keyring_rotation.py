@@ -21,7 +21,10 @@ class Rotation:
 
 
 async def record_keyring_rotation(job: RunningJob, clock: Clock) -> None:
-    """Records the time of the rotation. Does nothing if the control group does not support records yet."""
+    """Stores the time of the rotation in the control Raft group.
+
+    Does nothing if the cluster does not support the `SetRecord` command yet.
+    """
     try:
         await job.control(SetRecord(path=f"{_KIND}/last", body=to_json(Rotation(unix_ms=clock.unix_ms()))))
     except Conflict as error:
@@ -30,6 +33,6 @@ async def record_keyring_rotation(job: RunningJob, clock: Clock) -> None:
 
 
 def rotated_unix_ms(meta: MetaClient, clock: Clock) -> int:
-    """Returns the time of the last rotation from the local control state, or 0 if none is known."""
+    """Returns the time of the last rotation, or 0 if none is known. Reads this node's replica of the control group."""
     known = Records(_KIND, Rotation, meta=meta, clock=clock).read_local(meta.view)
     return known[0].value.unix_ms if known else 0

@@ -5,8 +5,9 @@ verification, deletion) have separate streams and memory budgets, so neither del
 their own stream, which avoids head-of-line blocking.
 
 A broken stream fails its pending requests with `Unavailable`, and the next request opens a new stream. A stream also
-ends when the network route to its node changes. In that case this module resends the requests, which is safe for all of
-them. Otherwise, changing the routes to all nodes at once would look like the loss of all devices.
+ends when the network route to its node changes. In that case this module resends the requests, since every fragment
+request is safe to repeat. Without the resend, changing the routes to all nodes at once would look like the loss of all
+devices.
 """
 
 from __future__ import annotations
@@ -57,7 +58,10 @@ STREAM_LIMITS = ClientLimits(
     window_bytes=INFLIGHT_BYTES_MAX + 4 * MIB,
     answer_slack_bytes=64 * KIB,
 )
-"""The limits per stream. The budgets already bound large payloads, and the extra 4 MiB is for headers and errors."""
+"""The limits per stream.
+
+The per-node byte limits above already bound large payloads. The extra 4 MiB is for headers and errors.
+"""
 EXCHANGE = f"/{wire.SERVICE}/Exchange"
 LANE = f"/{wire.SERVICE}/Lane"
 
@@ -224,7 +228,7 @@ class FragmentClient(ABC):
 
 
 class RemoteFragments(FragmentClient):
-    """Sends fragment requests over bulk sockets or gRPC.
+    """Sends fragment requests over gRPC, or over bulk sockets, which are direct connections that bypass gRPC.
 
     The devices of a node share streams, unless that node runs a process per device.
     """

@@ -134,7 +134,7 @@ class _Put:
 
 
 class _Requests:
-    """Dispatches one stream's requests to the local devices. Implements the exchange's `Rules`."""
+    """Dispatches one stream's requests to the local devices. Implements the `Rules` protocol of `ServerStream`."""
 
     def __init__(self, server: FragmentHandler, tasks: Tasks) -> None:
         self._server, self._tasks = server, tasks
@@ -199,8 +199,9 @@ class _Requests:
     async def _start_repairs(self, groups: Sequence[list[_Put]], stream: Stream) -> None:
         """Starts repair writes as the memory budget allows.
 
-        A repair-only stream is not read while it waits for memory. Older nodes mix repair and client requests on one
-        stream, so their repair requests get Busy instead of waiting.
+        While these writes wait for memory, no further request is read from their stream. Older nodes send repair and
+        client requests on the same stream, where waiting would delay clients. On such a stream, repair writes get Busy
+        instead.
         """
         for group in groups:
             size = sum(len(put.fragment.content) for put in group)

@@ -18,7 +18,10 @@ from dwd.runtime.files import Buffer
 
 Context: TypeAlias = "grpc.aio.ServicerContext[Any, Any]"
 PassOn: TypeAlias = Callable[[DeviceId, BulkListener, Context], Awaitable[None]]
-"""A callback that forwards a request for a bulk socket to the process that serves the device."""
+"""A callback that forwards a request for a bulk socket to the process that serves the device.
+
+A bulk socket is a direct connection that carries fragments without gRPC.
+"""
 
 
 class FragmentServer(FragmentHandler):

@@ -252,7 +252,7 @@ class DeviceUndrainKind:
         job.conclude(f"{decode_device(job.plan)[1]} accepts data again, starting with the next layout")
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Cancelling undoes nothing."""
+        """Does nothing on cancellation, because an undrain leaves no partial work to undo."""
         del job
 
 
@@ -263,7 +263,7 @@ async def count_remaining_data(survey: Survey, device: DeviceId) -> Remaining:
 
 
 async def read_device_row(survey: Survey, device: DeviceId) -> DeviceRow | None:
-    """Reads the device's current row from the control group."""
+    """Reads the device's current entry in the cluster topology from the control Raft group."""
     deadline = survey.clock.monotonic() + READ_SECONDS
     return (await survey.meta.read(GetTopology(), deadline=deadline)).device(device)
 

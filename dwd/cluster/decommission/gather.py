@@ -52,7 +52,7 @@ class Fleet(Protocol):
 
 
 class Survey:
-    """Gives jobs read-only access to the cluster's groups, devices and layout."""
+    """Gives jobs read-only access to the cluster's Raft groups, devices and data layout."""
 
     ask_pins: AskPins | None = None
     """A callback that asks all nodes which blocks their downloads still need. It is None until the daemon sets it."""
@@ -124,16 +124,19 @@ class Survey:
             return None
 
     async def predict_loads(self, present: Layout, after: Layout) -> tuple[Load, ...]:
-        """Returns how much data each profile stores, and which profiles the layout `after` forces to be converted."""
+        """Returns how much data is stored with each redundancy profile (a replication or erasure-coding scheme).
+
+        The result also says which data must be converted to another profile to fit the layout `after`.
+        """
         return predict_drain_conversions(await self._loads(present), after)
 
     async def _loads(self, layout: Layout) -> tuple[Load, ...]:
-        """Reads how much each profile stores. Empty profiles are omitted, since they have nothing to lose."""
+        """Reads how much data is stored with each redundancy profile. Omits profiles that have no data to lose."""
         deadline = self.clock.monotonic() + ASK_SECONDS
         return tuple(load for load in await read_loads(self.meta, layout, deadline=deadline) if load.data_bytes)
 
 
 def policies_in_use(view: ControlView) -> dict[Policy, str]:
-    """Maps each policy in use to the name of the first bucket that uses it."""
+    """Maps each redundancy policy in use to the name of the first bucket that uses it."""
     topology = view.topology()
     return {policy_of(row, topology): row.name for row in reversed(view.buckets())}

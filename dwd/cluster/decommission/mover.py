@@ -1,8 +1,9 @@
 """Shared steps of node jobs. They wait for Raft replicas and data to leave a node, and report progress and blockers.
 
 Background workers do the actual moving. Each Raft group's leader moves that group's members (`meta.membership`), and
-shard leaders move the data. The control group's leader computes a layout without the node (`blocks.layout`). If layouts
-are managed manually, the job applies that layout itself.
+the leaders of the metadata shards move the data. The control group is the Raft group for cluster-wide state. Its leader
+computes a data layout without the node (`blocks.layout`). If layouts are managed manually, the job applies that layout
+itself.
 """
 
 from __future__ import annotations
@@ -47,9 +48,9 @@ class Mover:
         self._clock = survey.clock
 
     async def read_node(self, node: NodeId) -> NodeRow | None:
-        """Reads the node's current row from the control group.
+        """Reads the node's current entry in the cluster topology from the control group.
 
-        The local replica may not yet show the changes made by a node that ran this job earlier.
+        The local replica is not used, because it may not yet show the changes made by a node that ran this job earlier.
         """
         deadline = self._clock.monotonic() + READ_SECONDS
         return (await self._survey.meta.read(GetTopology(), deadline=deadline)).node(node)
@@ -63,10 +64,10 @@ class Mover:
         await job.control(SetNodeStanding(node=node, standing=standing))
 
     async def start_draining(self, job: RunningJob, details: Details) -> None:
-        """Marks the node as draining, and then repeats the safety check.
+        """Marks the node as draining, and then checks again that the node can leave safely.
 
-        The check runs after the mark is visible. If two nodes start to leave at once, the later check therefore sees
-        both. If the check fails, this reactivates the node and raises SafetyRefused.
+        The check runs once the local replica shows the node as draining. If two nodes start to leave at once, the later
+        check therefore sees both. If the check fails, this reactivates the node and raises SafetyRefused.
         """
         node = details.node_id
         row = await self.read_node(node)
@@ -114,8 +115,8 @@ class Mover:
     async def remove_from_layout(self, job: RunningJob, node: NodeId, *, successor: NodeId | None) -> None:
         """Ensures that a layout without the node's devices is applied.
 
-        The layout worker normally does this. The job does it if layouts are manual, or if a successor takes over the
-        node's slots.
+        The layout worker normally does this. The job does it if layouts are manual, or if the node `successor` takes
+        this node's place in the layout.
         """
         topology = self._survey.meta.view.topology()
         present = self._survey.layout()
@@ -217,7 +218,10 @@ def describe_repair_blocker(takers: int) -> str:
 
 
 def _may_be_member(group: GroupFacts, node: NodeId, *, everything: bool) -> bool:
-    """Returns True if the node is still a member, if that is unknown, or during a membership change."""
+    """Returns whether the node is still a member of the Raft group, or may be one because the group has no leader.
+
+    A learner of the control group counts only if `everything` is set.
+    """
     if not group.leader:  # a cluster can live on after all replicas of its audit log were lost
         return group.group != AUDIT_GROUP or bool(group.configuration.members)
     member = group.configuration.find_on_node(node)

@@ -35,7 +35,10 @@ def survives_one_more_loss(
 
 
 def mask_repeated_devices(intended: Iterable[DeviceId]) -> list[DeviceId | None]:
-    """Replaces repeated devices with None. A layout repeats devices if it has fewer than there are fragments."""
+    """Replaces each repeat of a device with None.
+
+    A layout assigns a device more than once if the block has more fragments than the layout has devices.
+    """
     distinct: list[DeviceId | None] = []
     for device in intended:
         distinct.append(None if device in distinct else device)
