@@ -1,1 +1,4 @@
-"""Renders reports as Markdown, HTML and PDF. A caller passes a `sheet.Sheet` to `bodies.render_report_body`."""
+"""Renders reports as Markdown, HTML and PDF.
+
+A caller describes a report's content as a `sheet.Sheet`, and passes it to `bodies.render_report_body`.
+"""

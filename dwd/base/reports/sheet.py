@@ -1,4 +1,7 @@
-"""A format-independent report made of plain-text tables. Each renderer lays it out and escapes all text."""
+"""Defines `Sheet`, the content of a report as plain-text tables, independent of the output format.
+
+The HTML, Markdown and PDF renderers each lay out a `Sheet` and escape all of its text.
+"""
 
 from __future__ import annotations
 

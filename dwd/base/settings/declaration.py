@@ -26,7 +26,7 @@ T = TypeVar("T")
 
 
 class Stored(Protocol):
-    """A source of the values that operators have set, such as the control group's `Topology`."""
+    """A source of the values that operators have set, such as `Topology`, the snapshot of cluster-wide state."""
 
     def setting(self, name: str) -> str:
         """Returns the stored text of the setting with this key, or "" if it is not set."""
@@ -44,7 +44,7 @@ class Layer(Generic[T]):
 
 @frozen(kw_only=False)
 class Values:
-    """Resolves any setting for one scope. Rules use it to read related settings."""
+    """Resolves any setting for one node, bucket or region, or for the cluster. A `Rule` reads settings through it."""
 
     stored: Stored
     scope: Scope = CLUSTER
@@ -70,7 +70,7 @@ class Setting(Generic[T]):
     affects: str
     """Describes to operators, in whole sentences, what the setting controls and when a change takes effect."""
     tiers: Mapping[Tier, T] = field(default_factory=dict)
-    """Per-tier overrides of the default."""
+    """The defaults for specific service tiers, which override `default`."""
     per: Level | None = None
     """The level that may override the cluster's value: NODE, BUCKET or REGION."""
     contradiction: Rule | None = None
@@ -82,10 +82,10 @@ class Setting(Generic[T]):
     portable: bool = True
     """Whether the cluster-level value is meaningful in another cluster, and so is included in backups."""
     former_default: tuple[int, T] | None = None
-    """The setting's previous default, as (version, value).
+    """The default that the setting had in earlier releases, as (version that changed the default, old value).
 
-    The value is the default while the cluster's active version is below that version. Finalizing an upgrade stores the
-    value explicitly, so existing clusters keep it.
+    The old value remains the default until the cluster finalizes an upgrade to that version. Finalizing the upgrade
+    stores the old value explicitly, so existing clusters keep it.
     """
 
     def __post_init__(self) -> None:
@@ -102,8 +102,8 @@ class Setting(Generic[T]):
     def find_former_default(self, stored: Stored, active_version: int) -> T | None:
         """Returns an earlier release's default if that still applies, or else None.
 
-        It applies while `active_version` predates the change of default, and the setting resolves to the current
-        default.
+        `active_version` is the version to which the cluster has finished upgrading. The old default applies if that
+        version is older than the change of default, and the setting resolves to the current default.
         """
         if self.former_default is None or self.effective_value(stored) != self.default:
             return None
@@ -148,7 +148,10 @@ class Setting(Generic[T]):
         return next((self.kind.show(value) for value in self._read(text)), text)
 
     def _read(self, text: str) -> tuple[T, ...]:
-        """Returns `(value,)`, or `()` if the text is empty or invalid. None can be a valid value."""
+        """Parses stored text. Returns `(value,)`, or `()` if the text is empty or invalid.
+
+        The result is a tuple because None can be a valid value.
+        """
         try:
             return (self.kind.parse(text),) if text else ()
         except (InvalidArgument, ValueError):

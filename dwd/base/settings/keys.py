@@ -1,12 +1,12 @@
-"""Defines the keys under which the control group stores settings.
+"""Defines the keys under which settings are stored in the control group, the Raft group for cluster-wide state.
 
     heal.pace                    for the cluster
     heal.pace@node/1f03…         for one node, by its id
     survival.goal@bucket/photos  for one bucket
-    geo.bandwidth.2              for what is sent to one region, by its number
+    geo.bandwidth.2              for traffic to one region, by the region's number
 
-Hazard: these key formats must not change. The control group's Raft commands depend on them. Earlier releases read the
-per-region format, although it differs from the others.
+Hazard: these key formats must not change, because the control group's Raft commands depend on them. The per-region
+format differs from the others, but must stay because earlier releases read it.
 """
 
 from __future__ import annotations

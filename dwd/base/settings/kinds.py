@@ -1,6 +1,6 @@
-"""The kinds of values that settings have: how each is read, bounded, stored and shown.
+"""Defines the value types of settings. Each type parses, range-checks, stores and displays its values.
 
-Invariants: `parse` reads what `store` writes, and gives the same value back.
+Invariant: parsing the text that `store` returns gives back the original value.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ class Kind(ABC, Generic[T]):
 
 @frozen
 class Whole(Kind[int]):
-    """A whole number that is not negative. `unit` is a plural: "minutes"."""
+    """A non-negative integer. `unit` is a plural noun, such as "minutes"."""
 
     least: int
     most: int

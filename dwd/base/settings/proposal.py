@@ -28,7 +28,7 @@ class Texts:
 
 @frozen
 class Effect:
-    """A change to a setting's effective value, or to its source level, in one scope."""
+    """A change, in one scope, to a setting's effective value or to the level that the value comes from."""
 
     setting: AnySetting
     scope: Scope
@@ -66,7 +66,7 @@ class Proposal:
                 yield Effect(setting=setting, scope=scope, before=before, after=after)
 
     def find_overridden_defaults(self) -> Iterator[tuple[AnySetting, Layer[Any]]]:
-        """Yields the settings whose tier default changes but is overridden by an explicit value.
+        """Yields each setting whose default would change with the service tier, but which an explicit value overrides.
 
         Each setting is paired with its new default.
         """

@@ -21,7 +21,10 @@ _SMALL, _LARGE = RequestClass.SMALL, RequestClass.LARGE
 
 @dataclass(slots=True, kw_only=True)
 class Count:
-    """The request counts of one objective. `buckets` and `codes` are partial breakdowns of the bad requests."""
+    """The request counts of one objective.
+
+    `buckets` and `codes` count the bad requests by bucket and by error code. Each tracks at most NAMES_MAX names.
+    """
 
     series: str
     total: int = 0
@@ -56,7 +59,7 @@ class SloMeter:
         self._by_bucket: dict[str, _CountersByClass] = {}
 
     def set_objectives(self, objectives: tuple[Objective, ...]) -> None:
-        """Sets the objectives to count against, keeping the counts of series that remain."""
+        """Sets the objectives to count against. An objective keeps its counts if its `series` key is unchanged."""
         if objectives == self.objectives:
             return
         self.objectives = objectives

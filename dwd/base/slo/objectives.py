@@ -20,7 +20,7 @@ DRILL_TARGET = 0.9
 
 
 class Unit(StrEnum):
-    """What an indicator counts."""
+    """What a service level indicator counts: requests, seconds or disaster recovery drills."""
 
     REQUESTS = "requests"
     SECONDS = "seconds"
@@ -46,7 +46,7 @@ class RequestClass(StrEnum):
     SMALL = "small"
     """A request that reads, writes or deletes one object, and transfers at most 1 MiB."""
     LARGE = "large"
-    """Transfers more than 1 MiB. Its latency bound applies per MiB."""
+    """A request that transfers more than 1 MiB. Its latency bound applies per MiB."""
     LIST = "list"
 
 
@@ -77,9 +77,9 @@ class Objective:
 
     @property
     def series(self) -> str:
-        """The key of the objective's counts in the control group.
+        """The key under which the control Raft group stores the objective's counts.
 
-        The counts survive a change of target or bound, but not a change of what is measured.
+        Changing the target or the bound keeps the key, and so the counts. Changing what is measured gives a new key.
         """
         return f"{self.name}:{self.indicator}:{self.request_class or ''}:{self.bucket}"
 

@@ -30,7 +30,7 @@ class Declared(Protocol):
 
     @property
     def accepts(self) -> tuple[tuple[str, str], ...]:
-        """Each rule's name and what it allows, in evaluation order."""
+        """The name of each validation rule and a description of what it allows, in evaluation order."""
         ...
 
     def check(self, text: str) -> None:
@@ -63,7 +63,7 @@ class TextField:
     rules: tuple[Rule, ...]
     refusal: Refusal = PLAIN
     refusals: Mapping[str, Refusal] = field(default_factory=dict)
-    """Overrides of `refusal`, by rule name."""
+    """The errors for specific rules, by rule name. Other rules use `refusal`."""
 
     @property
     def accepts(self) -> tuple[tuple[str, str], ...]:

@@ -21,7 +21,7 @@ from dwd.base.ids import NodeId, Stamp
 VERSION = 1
 HASH_BYTES = 32
 GENESIS = bytes(HASH_BYTES)
-"""The previous hash of the first record and of the first root."""
+"""The `previous` hash of the first record, and of the first signed root (a checkpoint over a range of records)."""
 
 _LEAF_HEAD = struct.Struct(">xBQQQ32s")
 

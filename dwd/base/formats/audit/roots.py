@@ -34,13 +34,13 @@ class Root:
     last: int
     """`first` and `last` are the sequence numbers of the first and the last record that this root covers."""
     stamp: Stamp
-    """The stamp of the last record."""
+    """The timestamp of the last record."""
     tree: bytes
     """The root of the Merkle tree over the hashes of these records."""
     head: bytes
     """The hash of the last record."""
     previous: bytes
-    """The digest of the root before, or GENESIS."""
+    """The digest of the previous root, or 32 zero bytes (GENESIS) for the first root."""
     signature: bytes = b""
 
     @property

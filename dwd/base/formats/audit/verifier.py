@@ -113,13 +113,13 @@ class Summary:
     records: int = 0
     roots: int = 0
     rooted: int = 0
-    """The last record that a root in the file covers."""
+    """The sequence number of the last record that a root in the file covers."""
     anchors: int | None = None
     """The number of roots that were compared with an anchor, or None if no anchor was given."""
     unchecked: int = 0
-    """How many anchored roots the file does not hold."""
+    """The number of anchors that could not be checked, because their roots are not in the file."""
     selection: str = ""
-    """The filter that chose the records. It is empty if none between `first` and `last` was left out."""
+    """The filter that chose the records, or "" if the export has every record from `first` to `last`."""
     proof: bool = False
 
     def lines(self) -> Iterator[str]:
@@ -140,10 +140,10 @@ class Summary:
 
 
 class Verifier:
-    """Verifies a file in pieces of any size, in bounded memory. `feed` and `finish` raise Broken.
+    """Verifies a file that is fed in pieces of any size, in bounded memory. `feed` and `finish` raise Broken.
 
-    `anchors` are numbers and digests of roots, as they are kept outside the cluster. The file has to hold the newest
-    of them, unless it is `partial`. `kept` is given the canonical bytes and the hash of every record.
+    `anchors` are the numbers and digests of roots that were saved outside the cluster. Unless `partial` is true, an
+    export must contain the newest of these roots. Each record's canonical bytes and hash are appended to `kept`.
     """
 
     def __init__(
@@ -349,7 +349,7 @@ def parse_key(text: str) -> bytes:
 
 
 def read_anchor(name: str) -> tuple[int, bytes]:
-    """Reads NUMBER-DIGEST, also as the name of an anchor's file. Raises ValueError."""
+    """Parses an anchor from the text NUMBER-DIGEST, or from the path of a file with that name. Raises ValueError."""
     match = re.fullmatch(r"(?:.*/)?([0-9]{1,20})-([0-9a-f]{64})(?:\.\w+)*", name)
     if match is None:
         raise ValueError("an anchor must have the form NUMBER-DIGEST")
@@ -363,7 +363,7 @@ def read_chunks(path: Path) -> Iterator[bytes]:
 
 
 def main() -> int:
-    """Returns 0 for a sound file and 1 for a broken one. Wrong arguments end it with 2."""
+    """Returns the exit status: 0 if the file is intact, or 1 if it is not. Invalid arguments exit with status 2."""
     parser = argparse.ArgumentParser(description="Verify a dwd audit log export, or the proof of a record.")
     parser.add_argument("file", type=Path)
     parser.add_argument("--key", required=True, help="the public key in hex, or a file that contains it")

@@ -1,1 +1,1 @@
-"""Typesets text of any script in a PDF."""
+"""Typesets text in any writing system for PDF reports."""

@@ -19,7 +19,7 @@ from dwd.base.reports.pdf.fonts import EM, Cluster
 from dwd.base.reports.pdf.typesetting import STANDARD_ENCODING, Line, Piece
 
 GLYPHS_PER_FONT = 100
-"""The maximum number of glyphs in one embedded font. One block of a PDF character map holds no more entries."""
+"""The maximum number of glyphs in one embedded font. PDF allows 100 entries in one block of a character map."""
 MAPPED_CHARACTERS_MAX = 32
 """The most characters that one glyph may map to. PDF viewers reject a glyph with more."""
 _FIRST_CODE = 33

@@ -20,7 +20,10 @@ EM = 1_000
 FILES_MAX = 5_000
 _SUFFIXES = (".ttf", ".otf", ".ttc", ".otc")
 _UNSUITED = re.compile("bold|italic|oblique|light|thin|black|condensed|color|lastresort|nastaliq")
-"""Matches font files to skip: non-regular styles, and fonts that lack outlines, draw boxes or are too tall."""
+"""Matches the names of font files to skip.
+
+These are styles other than regular, fonts without outlines, fonts that draw placeholder boxes, and very tall fonts.
+"""
 
 Point = tuple[float, float]
 
