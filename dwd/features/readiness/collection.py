@@ -62,7 +62,8 @@ async def collect_inventory(context: FeatureContext) -> Inventory:
 def _is_configuration(kind: Kind) -> bool:
     """Returns whether this kind of stored data is configuration that should match between regions.
 
-    This is true for operators and for kinds that are backed up. The other kinds describe history or hardware.
+    This is true for operator accounts and for the kinds that are backed up. The other kinds describe history or
+    hardware.
     """
     is_saved = any(isinstance(rule, Saved) for rule in (*kind.tables.values(), *kind.records.values()))
     return bool(kind.title) and (is_saved or kind.name == "operators")
@@ -74,9 +75,9 @@ async def _digest_entries(context: FeatureContext, kind: Kind) -> dict[str, str]
 
 
 def digest_entry(entry: Any) -> str:
-    """Hashes an entry with its secrets masked.
+    """Hashes a configuration entry with its secrets masked.
 
-    Secrets may differ between regions, and a hash would let a weak secret be guessed.
+    Secrets are masked because they may differ between regions. Also, a weak secret could be guessed from its hash.
     """
     document = entry.model_dump(mode="json", exclude_defaults=True) if isinstance(entry, BaseModel) else entry
     return _digest(json.dumps(document, sort_keys=True).encode())

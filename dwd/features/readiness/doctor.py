@@ -1,4 +1,4 @@
-"""Checks that each data region could take over from the others."""
+"""Checks for `dwctl doctor` that each region that stores data could take over from the others after a failover."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Gives the readiness monitor a function that collects this region's configuration.
+"""Gives the failover readiness monitor a function that collects this region's configuration.
 
 The collecting code is loaded on first use.
 """

@@ -24,10 +24,9 @@ Webhooks = Callable[[str], Webhook | None]
 async def call(
     admin: AdminPort, actor: Actor, task: Task, secrets: Mapping[str, str], fence: Fence | None = None
 ) -> tuple[Any, dict[str, str]]:
-    """Calls the step's admin method, and returns the response and the secrets found in it. In the response, each secret
-    is replaced by a placeholder, called a handle.
+    """Calls the step's admin method, and returns the response and the secrets found in it.
 
-    Raises the method's errors, and DeadlineExceeded.
+    In the response, each secret is replaced by a placeholder. Raises the method's errors, and DeadlineExceeded.
     """
     step, new_secrets = task.step, dict[str, str]()
     try:
@@ -46,7 +45,11 @@ async def call(
 
 
 def webhook_of(task: Task, webhooks: Webhooks) -> Webhook | None:
-    """Returns the step's webhook, or None if it only logs. Runbooks name remotes, never URLs. Raises NotFound."""
+    """Returns the webhook of a notification step, or None if the step only logs.
+
+    A step never contains a URL. It names a remote, which is a server registered with `dwctl remote add`. Raises
+    NotFound if that remote is unknown.
+    """
     if not (name := str(task.input["to"])):
         return None
     webhook = webhooks(name) if re.fullmatch(r"[\w.-]+(/[\w-][\w.-]*)*", name, re.ASCII) else None

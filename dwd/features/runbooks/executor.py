@@ -9,7 +9,7 @@ Invariants:
   In all other cases it asks an operator;
 * the commands of an admin method carry the lease. A new runner sends its own lease to the shards before it continues,
   so that they reject late commands from the previous runner;
-* before each action, the current permissions of whoever started the run are read from the control group.
+* before each action, the current permissions of whoever started the run are read from the control Raft group.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.notifications.webhook import HttpPoster
 
 VERSION = 19
-"""The active version from which a runner's calls carry a fencing token.
+"""The lowest cluster-wide protocol version at which a runner's calls carry a fencing token.
 
 Below this version, calls from the previous runner may have none.
 """
@@ -260,7 +260,7 @@ class StepExecutor:
                 raise DwError(error.code, error.message, hint="see `dwctl remote list`") from error
 
     async def _wait_for_reply(self, task: Task, entry: Entry) -> Entry:
-        """Waits for an operator's reply. An acknowledged reply counts, however close to the timeout it came."""
+        """Waits for an operator's reply. A reply that was stored counts, even if it came just before the timeout."""
         waiting, key = entry.state, run_record_name(self._job.id, task.path)
         until = entry.tried_unix_ms + entry.timeout_ms
 
@@ -289,7 +289,7 @@ class StepExecutor:
         return entry
 
     async def _cancel_waiting_step(self, task: Task) -> Entry:
-        """Ends a cancelled run's step that waits for an operator. An earlier reply or claim still counts."""
+        """Ends a step that waits for an operator, after its run was canceled. Replies already stored still count."""
 
         def cancel(current: Entry) -> Entry:
             return (
@@ -303,7 +303,7 @@ class StepExecutor:
         return entry
 
     async def _cancel_step(self, task: Task, entry: Entry) -> Entry:
-        """Ends a cancelled run's step that is not waiting for an operator."""
+        """Ends a step that is not waiting for an operator, after its run was canceled."""
         if entry.state is State.RUNNING and task.step.starts_job:
             if not (job := entry.job or await self._retry(partial(self._find_started_job, task))):
                 return replace(entry, state=State.CANCELLED)

@@ -1,7 +1,7 @@
-"""Stores runbook runs and their steps in the control group. A run's secrets are encrypted, and wiped when it ends.
+"""Stores runbook runs and their steps in the control Raft group.
 
-A run begins as a stored request, called an *order*. The order passes data to the job that must not appear in the job's
-arguments, such as secrets.
+A run's secrets are encrypted, and wiped when it ends. A run begins as a stored request, called an *order*. The order
+gives the run's job the data that must not appear in job arguments, such as secrets.
 """
 
 from __future__ import annotations
@@ -107,7 +107,7 @@ class Journal:
         return await self.steps.update(run_record_name(job, path), apply_change, fence=fence)
 
     async def secrets(self, job: JobId) -> dict[str, str]:
-        """Returns the secret parameters and outputs by their handles."""
+        """Returns a run's secret parameters and outputs, keyed by the placeholders that replace them in its records."""
         boxes = [self.runs.decrypt_secret(record) async for record in self.runs.each(run_record_name(job))]
         boxes += [self.steps.decrypt_secret(record) async for record in self.steps.each(run_record_name(job, ""))]
         return {name: secret for box in boxes if box for name, secret in json.loads(box).items()}

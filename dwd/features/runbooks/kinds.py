@@ -1,4 +1,4 @@
-"""Declares what runbooks store in the control group."""
+"""Declares the records that the runbooks feature stores in the control Raft group."""
 
 from __future__ import annotations
 

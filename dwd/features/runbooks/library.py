@@ -41,7 +41,7 @@ async def load(context: RunbookContext, source: str) -> Runbook:
 def require_compatible_syntax(context: RunbookContext, runbook: Runbook, kept_texts: Mapping[str, str]) -> None:
     """Raises Conflict if the runbook or its parameters use syntax that dwd 1.1 cannot parse.
 
-    This applies only while a node with that release could still take over the run.
+    The check applies only while the cluster may still contain a dwd 1.1 node, which could take over the run.
     """
     places = [f"the value on line {line}" for line in runbook.new_spellings]
     booleans = (

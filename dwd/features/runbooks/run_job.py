@@ -1,10 +1,10 @@
-"""Implements the job `runbook.run`.
+"""Implements the job `runbook.run`, which executes one runbook.
 
 Its argument `runbook` names the runbook. The other arguments are either the runbook's parameters, or `order`, the name
 of a stored run request.
 
-A run has the permissions of the identity that the admin API wrote into the job's row. Arguments never decide its
-permissions.
+A run has the permissions of whoever started the job, as the admin API recorded it in `JobRow.asked_by`. The job's
+arguments never decide those permissions.
 """
 
 from __future__ import annotations

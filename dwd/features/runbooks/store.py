@@ -18,7 +18,7 @@ VERSION = 20
 RUNBOOKS_MAX, TOTAL_BYTES_MAX = 100, 384 * KIB
 """The limits on the number and total size of stored runbooks.
 
-They keep all runbooks within one page of records, which a node can read without a quorum.
+They keep all runbooks within one page of a record listing, which a node can read without a quorum.
 """
 
 

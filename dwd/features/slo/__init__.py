@@ -1,4 +1,5 @@
-"""Tracks service level objectives: counts requests and time, computes error budgets, and reports on each month.
+"""Tracks service level objectives (SLOs), computes their error budgets, and writes monthly reports.
 
-Requests are counted in `core.meter`, and `collector` sends the counts to the control group. `reader` answers queries.
+`core.meter` counts requests. `collector` sends the counts to the control group, which is the Raft group for
+cluster-wide state. `reader` answers queries.
 """

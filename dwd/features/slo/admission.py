@@ -15,7 +15,7 @@ from dwd.meta.client import MetaClient
 RISKY_JOBS = frozenset({"bucket.profile", "shard.merge"})
 """The job kinds that must wait while an error budget is low.
 
-Shard splits and moves are not included, because they relieve overload and drains need them.
+Shard splits and moves are not included, because they relieve overload and are needed to drain a node.
 """
 
 
@@ -32,7 +32,8 @@ class Admission:
     def blocker(self, standings: Iterable[BudgetStatus]) -> str:
         """Describes what risky work must wait for, or returns "".
 
-        Drill objectives are ignored, because a missed drill says nothing about the service that clients get.
+        Objectives for disaster recovery drills are ignored. A drill that misses its target says nothing about the
+        service that clients get.
         """
         low = [
             status.objective.name

@@ -1,4 +1,4 @@
-"""Reads alerting's maintenance windows, which do not count against error budgets."""
+"""Reads the maintenance windows of the alerting feature. Errors in those windows do not count against SLO budgets."""
 
 from __future__ import annotations
 
@@ -10,7 +10,10 @@ WHY_CHARACTERS_MAX = 200
 
 
 def read_maintenance_exclusions(copy: RecordCopy) -> dict[str, Exclusion]:
-    """Returns the cluster-wide maintenance windows by name. Windows with matchers only mute alerts, and are skipped."""
+    """Returns the cluster-wide maintenance windows by name.
+
+    A window that has label matchers is skipped, because it only mutes the matching alerts.
+    """
     return {
         window.name: Exclusion(
             start=window.starts_unix_ms // 1000,

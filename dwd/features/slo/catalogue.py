@@ -1,4 +1,4 @@
-"""Lists the active objectives, and stores those applied by operators in the control group."""
+"""Lists the active service level objectives. Objectives that operators apply are stored in the control Raft group."""
 
 from __future__ import annotations
 
@@ -34,7 +34,10 @@ class Difference:
 
 
 class Catalogue:
-    """Reads and replaces objectives. Every call raises Unavailable without a local copy of the control group."""
+    """Reads and replaces objectives.
+
+    Every method raises Unavailable if this node has no copy of the control group's state.
+    """
 
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock

@@ -1,7 +1,8 @@
-"""Collects a node's SLO counts from memory into batches on disk, and sends them to the control group.
+"""Collects a node's SLO counts from memory into batches on disk, and sends them to the control Raft group.
 
-Invariant: new counts are saved to disk every TICK_SECONDS, so a crash loses only the newest ones. The exception is time
-in which all objectives were met. On its own, such time stays in memory until its batch is closed.
+Invariant: new counts are saved to disk every TICK_SECONDS, so a crash loses only the newest ones. Seconds in which all
+objectives were met are an exception, because they do not trigger a save. They stay in memory until other counts are
+saved or the batch is closed.
 """
 
 from __future__ import annotations
@@ -53,7 +54,9 @@ class Sampler(Protocol):
 
 
 class Collector:
-    """The worker that collects SLO counts into batches. It calls `on_sealed` whenever it adds a batch to the spool.
+    """The worker that collects SLO counts into batches.
+
+    It adds each closed batch to the spool, which is the on-disk queue of unsent batches, and then calls `on_sealed`.
 
     `quiet_at` returns when the node was last confirmed to be idle. If a sample shows a violation, the time before that
     moment is not counted as bad.
@@ -85,7 +88,11 @@ class Collector:
 
     @property
     def quiet_seconds(self) -> float:
-        """How long the worker may sleep while idle. Replication lag and maintenance windows need constant polling."""
+        """How long the worker may sleep while the node is idle.
+
+        It is 0 while constant polling is needed, for example to sample replication lag or to follow maintenance
+        windows.
+        """
         must_poll = self._batch.telling or self._view.federation() is not None or any(self._maintenance())
         return 0.0 if must_poll else SAMPLE_SECONDS_MAX - TICK_SECONDS
 

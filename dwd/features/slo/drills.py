@@ -1,4 +1,7 @@
-"""Counts drills against their SLOs, and provides the SLO checks that stop a drill when clients are affected."""
+"""Counts disaster recovery drills against their SLOs.
+
+The module also provides the SLO checks that stop a drill when clients are affected.
+"""
 
 from __future__ import annotations
 
@@ -55,11 +58,11 @@ async def burning(meta: MetaClient, clock: Clock) -> list[str]:
 
 
 class LatencyCheck:
-    """Checks whether latency has worsened since a drill began, sooner than an alert with its long window could.
+    """Checks whether latency has worsened since a drill began. An alert would notice later, because its window is long.
 
-    Requests are counted per minute, and up to TICK_SECONDS late. The drill's first minute therefore includes earlier
-    requests. Once the nodes have had time to report those requests, the current counts are saved as a baseline. Only
-    requests counted after that are checked.
+    Requests are counted per minute, and may be counted up to TICK_SECONDS late. The count for the drill's first minute
+    therefore includes requests from before the drill. Once the nodes have had time to report those requests, the
+    current counts are saved as a baseline. Only requests counted after that are checked.
     """
 
     def __init__(self, meta: MetaClient, clock: Clock, began_unix_ms: int) -> None:

@@ -18,7 +18,7 @@ Context = grpc.aio.ServicerContext[Any, Any]
 class MetricsServicer(metrics_pb2_grpc.MetricsServicer):
     """Serves metric queries.
 
-    `TellMetrics` is always loaded, because evaluating alert rules calls it on every node. The other methods load their
+    Evaluating alert rules calls `TellMetrics` on every node, so its code is always loaded. The other methods load their
     code at first use.
     """
 

@@ -1,4 +1,7 @@
-"""Lints runbooks against this release's jobs and API methods (verbs). It needs no node, so dwctl uses it too."""
+"""Lints runbooks against the job kinds and admin API methods of this release.
+
+The module needs no running node, so dwctl uses it too.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +42,7 @@ READING = frozenset(
         "Validation/TestField",
     }
 )
-"""The read-only methods that cannot be recognized by a GET route in the REST API."""
+"""The read-only methods that have no GET route in the REST API. Methods with a GET route count as read-only too."""
 
 
 @cache

@@ -30,7 +30,10 @@ MAKERS_MAX = 16
 
 
 def find_token_creator(view: ControlView, name: str) -> str:
-    """Returns the person who created a token, directly or through other tokens, or "" if a token is gone."""
+    """Returns the person who created a token, directly or through a chain of other tokens.
+
+    Returns "" if a token in that chain no longer exists, or if the chain is too long.
+    """
     for _ in range(MAKERS_MAX):
         kind, _, token = name.partition("/")
         if kind == PeerKind.OPERATOR.value or name.startswith(SINGLE_SIGN_ON):

@@ -48,7 +48,7 @@ class AdminPort(Protocol):
     def verbs(self) -> Verbs: ...
 
     async def identify(self, name: str, *, since: int | None = None) -> Actor:
-        """Reads a caller's current role from the control group.
+        """Reads a caller's current role from the control Raft group.
 
         Raises PermissionDenied if the caller is inactive, or was created after the timestamp `since`.
         """

@@ -182,7 +182,7 @@ def _restrict_to_numbers(operation: Callable[[Any, Any], Any]) -> Callable[[Any,
 
 
 def _allow_null(name: str, of_null: Callable[[Any, Any], bool]) -> Callable[[Any, Any], Any]:
-    """Lets any value be compared with null, as the specification does."""
+    """Wraps a comparison operator so that any value can be compared with null, as the CEL specification requires."""
 
     def apply(left: Any, right: Any) -> Any:
         if (left is None or right is None) and not any(isinstance(side, CELEvalError) for side in (left, right)):

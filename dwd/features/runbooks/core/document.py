@@ -1,7 +1,9 @@
 """Parses YAML into values with line numbers.
 
-It works from the parser's events, so YAML tags cannot create objects and nothing is built before its size is known.
-Every scalar is a string, except `true`, `false` and plain integers. YAML would normally read `no` as false, but that
+The module builds the values itself, from the YAML parser's events. YAML tags therefore cannot create objects, and
+nothing is built before its size is known.
+
+Every scalar is a string, except `true`, `false` and plain integers. YAML would normally read `no` as false, but `no`
 may be a region's name.
 """
 

@@ -1,7 +1,7 @@
-"""Computes a run's next steps from only its runbook and its step records.
+"""Computes which steps of a runbook run execute next, using only the runbook and the stored record of each step.
 
-There is no program counter. Each turn walks the runbook from the start and skips finished steps, so any node that reads
-the records reaches the same position.
+There is no program counter. Each call of `Interpreter.next_turn` walks the runbook from the start and skips finished
+steps. Any node that reads the records therefore reaches the same position.
 """
 
 from __future__ import annotations
@@ -90,7 +90,8 @@ class Task:
         """Returns the step's record, updated with the result of its call or job.
 
         This evaluates the step's `expect` condition, its `keep` expression for the output, and its `say` message. A
-        completed action stays done even if `say` or `keep` fails. Otherwise it would be retried, and never undone.
+        completed action stays DONE even if `say` or `keep` fails. If it were marked FAILED, the action could be retried
+        although it took effect, and its undo steps would not run.
         """
         step, variables = self.step, {**self.variables, "result": result}
         entry = replace(entry, state=State.DONE, error="")

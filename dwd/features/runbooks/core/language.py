@@ -49,7 +49,10 @@ _FIELDS: Mapping[Action, tuple[str, ...]] = {
 }
 Fields = Mapping[str, Node]
 Names = frozenset[str]
-"""The names in scope for an expression, such as "item" and "steps.drain". "result." means the whole result."""
+"""The names in scope for an expression, such as "item" and "steps.drain".
+
+The entry "result.", with nothing after the dot, allows an expression to use the whole result.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, order=True)

@@ -106,7 +106,10 @@ OPEN = frozenset({State.RUNNING, State.WAITING, State.DOUBTFUL, State.RETRYING})
 
 @frozen
 class Reply:
-    """A response to a waiting step. `by` is the operator or token, and `person` the operator behind it."""
+    """A response to a waiting step.
+
+    `by` is the operator or token that responded. `person` is that operator, or the operator who created the token.
+    """
 
     by: str
     person: str
@@ -140,7 +143,7 @@ class Entry:
     joined: bool = False
     """Whether the step's job was already running when the step began. If so, this run must not cancel the job."""
     claimed: bool = False
-    """A dwctl process has claimed the script to run it."""
+    """Whether a dwctl process has reserved the step's script in order to run it. No other process may then run it."""
 
 
 def clip_text(text: str, bytes_max: int) -> str:

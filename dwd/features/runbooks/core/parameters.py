@@ -1,4 +1,4 @@
-"""Turns what an operator typed into the typed parameters of a run."""
+"""Converts the text that an operator entered into the typed parameters of a runbook run."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ def bind_parameters(
 ) -> tuple[dict[str, Any], dict[str, str]]:
     """Validates and converts the parameters of a run. Raises InvalidArgument.
 
-    Returns the values that expressions see, in which each secret is replaced by a handle, and a mapping from handles to
-    secrets.
+    Returns two mappings. The first holds the values that expressions see, with a placeholder instead of each secret.
+    The second maps those placeholders to the secrets.
     """
     see = "run `dwctl runbook show` to list the parameters"
     if unknown := sorted({*given, *secrets} - {parameter.name for parameter in runbook.parameters}):

@@ -1,13 +1,15 @@
 """Keeps runbooks from dwd 1.1 working when they use the status field `fully_redundant` to wait for repair.
 
-Since 1.2, that field is also false while data is stored as a single copy. Repair never changes that, so an old runbook
-would wait until its timeout. This module rewrites such waits to use the field's old meaning.
+Since 1.2, that field is also false while data is configured to have a single copy. Repair never adds copies to such
+data, so an old runbook would wait until its timeout. This module rewrites such waits to use the field's old meaning.
 
-Runbooks do not state their release, so the purpose of a check step is inferred from its position. A check counts as a
-wait for repair if an earlier step moved data and the next action has its own safety checks. Any other check is left
-unchanged, because it may exist to stop the runbook while data has only one copy.
+A runbook does not state which release it was written for, so the purpose of a check step is inferred from its position.
+A check counts as a wait for repair if both of these are true:
+* an earlier step moved data;
+* the next action, if there is one, has its own safety checks.
 
-The setting `heal.fully_redundant` can instead give every check the meaning of either release.
+Any other check is left unchanged, because it may exist to stop the runbook while data has only one copy. With the
+setting `heal.fully_redundant`, an operator can instead choose one release's meaning for every check.
 """
 
 from __future__ import annotations

@@ -30,7 +30,7 @@ def pending_input(entry: Entry) -> str:
 
 
 def is_script_running(entry: Entry) -> bool:
-    """Returns whether a dwctl process has claimed the step's script and not yet reported its result."""
+    """Returns whether a dwctl process has reserved the step's script and not yet reported its result."""
     return entry.claimed and pending_input(entry) == SCRIPT
 
 
@@ -97,7 +97,7 @@ def add_answer(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entr
 
 
 def claim_script(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
-    """Marks the script as claimed by a dwctl process. A script can be claimed only once."""
+    """Reserves the step's script for the dwctl process that will run it. A script can be reserved only once."""
     _require_script(entry, starter, actor)
     if entry.claimed:
         raise Conflict("runbook.claimed", f"the script of {entry.path} has already been claimed")

@@ -1,4 +1,4 @@
-"""Provides the hook through which a caller throttles or cancels an evaluation."""
+"""Provides the hook through which a caller throttles or cancels the evaluation of a runbook's CEL expression."""
 
 from collections.abc import Callable
 from contextvars import ContextVar
