@@ -54,7 +54,10 @@ class Head:
     header_line: bytes
     """The header's text. It is empty unless the header is one line of several columns."""
     distinct: bool
-    """Whether the header can be told apart from every data row, because some column's values are not text."""
+    """Whether the header can be told apart from every data row.
+
+    This is true if the header has text above typed values such as numbers, or if its cells name time periods.
+    """
     notice: str = ""
     """A message that tells the user how the header was guessed. It is empty if there is nothing to report."""
 
@@ -73,7 +76,11 @@ class _Row:
 
 
 def detect_layout(data: bytes, path: str, options: Options) -> Head | None:
-    """Detects the layout from the text after any skipped lines. Returns None if blank. Raises sql.invalid_file."""
+    """Detects a file's layout from `data`, which is the start of its text without the lines that the `skip` option
+    drops.
+
+    Returns None if `data` is blank. Raises sql.invalid_file or sql.invalid_read.
+    """
     lines, stated = data.splitlines(keepends=True), options.get("delim", options.get("sep"))
     text = data.decode(errors="replace")
     if sep := _SEP_LINE.match(data):

@@ -46,7 +46,10 @@ class Dialect:
     comment: str
 
     def rows(self, text: str, *, strict: bool = False) -> Iterator[tuple[int, list[str]]]:
-        """Yields the fields of each row of a sample, with the number of its last line. Raises csv.Error if strict."""
+        """Yields the number of each row's last line, and the row's fields.
+
+        If `strict` is set, malformed text raises csv.Error.
+        """
         delimiter = self.delimiter
         if self.comment and self.comment in text:
             quote = re.escape(self.quote or _UNIT_SEPARATOR)
@@ -113,11 +116,13 @@ class LineNormalizer:
         lenient: bool = False,
         on_skip: Callable[[], None] | None = None,
     ) -> Iterator[bytes]:
-        """Yields whole rows. A row that is too long raises sql.invalid_file, or is left out if `lenient` is set.
+        """Yields normalized blocks of text, each of which contains only whole rows.
 
-        Calls `on_skip` when it blanks a line of several fields.
+        A row that is too long raises sql.invalid_file, or is left out if `lenient` is set. Calls `on_skip` after
+        blanking a line that has several fields.
 
-        Hazard: DuckDB may report no error for a line that is longer than its buffer, so none must reach it.
+        Hazard: DuckDB may report no error for a line that is longer than its buffer. Such a line must therefore never
+        reach DuckDB.
         """
         rest = skipped = b""
         for chunk in chain.from_iterable(map(split_chunks, chunks)):
@@ -179,10 +184,10 @@ class LineNormalizer:
 def reject_totals_row(
     blocks: Iterable[bytes], dialect: Dialect, path: str, notify: Callable[[str], None] | None = None
 ) -> Iterator[bytes]:
-    """Passes the blocks through, and raises sql.invalid_file if the last row holds the totals of the other rows. A sum
-    over the file would count those values twice.
+    """Passes the blocks through, and raises sql.invalid_file if the last row holds the totals of the other rows.
 
-    A row that is only named like a total gets a notice.
+    With such a row, a sum over the file would count every value twice. If the last row has a label such as "Total" but
+    its numbers do not match the sums, `notify` is called with a notice instead.
     """
     tail: deque[bytes] = deque(maxlen=SUMMED_BLOCKS)
     whole = True

@@ -47,8 +47,10 @@ REPEATED_HEADER_BYTES_MAX = 16 * KIB
 PRUNED_SAMPLE_FILES = 10
 DEFERRED_VALUES_MAX = 250_000
 BUFFER_LINES = 4
-"""The size of DuckDB's read buffers, as a multiple of the maximum line size. It is divided among the scans, because
-each scan keeps a buffer.
+"""The total size of DuckDB's read buffers, as a multiple of the maximum line size.
+
+Each CSV layout in a set of files needs its own scan, and each scan keeps a buffer. The total is therefore divided among
+the scans.
 """
 _EMPTY = Layout(dialect=Dialect(delimiter=",", quote='"', escape='"', comment=""), width=1, header=())
 _normalizer = lru_cache(maxsize=16)(LineNormalizer)

@@ -95,8 +95,9 @@ class Candidates:
     def choose_notation(self, kind: str | None = None) -> Notation | None:
         """Returns the preferred notation, or None if no notation fits.
 
-        With `kind`, only notations of that type count. Their `evidence` pattern need not occur in this sample, because
-        it may occur in other files.
+        A notation normally counts only if some sampled value matches its `evidence` pattern. If `kind` names an SQL
+        type, only notations of that type count. They then need no such match, because the matching value may be in
+        other files.
         """
         first = next(
             (notation for notation in (self._fitting if kind else self.notations) if kind in {None, notation.type}),
@@ -160,7 +161,10 @@ class NumbersAsText:
 
 
 def common_type(columns: Iterable[Candidates]) -> str:
-    """Returns the preferred type that fits a column in each group of files."""
+    """Returns the preferred SQL type that fits one column in all groups of files, or VARCHAR if no other type fits.
+
+    `columns` has that column's candidates from each group.
+    """
     filled = [column for column in columns if not column.empty]
     shown = (notation.type for column in filled for notation in column.notations)
     return next((kind for kind in shown if all(column.choose_notation(kind) for column in filled)), "VARCHAR")

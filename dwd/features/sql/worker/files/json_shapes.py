@@ -139,7 +139,10 @@ class Shape:
 
     @property
     def may_have_fractions(self) -> bool:
-        """Returns whether fractions may occur. A fraction in an integer column is always rejected, so it is ignored."""
+        """Whether values at or below this path may be numbers with a fractional part.
+
+        Integer columns do not count, because a fraction in such a column is always rejected.
+        """
         parts = [self._element] if self._element else self.fields.values()
         return self.kind in {None, Fraction} or any(part.may_have_fractions for part in parts)
 
@@ -178,7 +181,7 @@ class Shape:
         return call("json_transform", checked, json.dumps(struct if self.has_plain_keys else "MAP(VARCHAR, JSON)"))
 
     def convert_fields(self, entries: Expression) -> dict[str, Expression | Conversion]:
-        """Returns the converted fields of an object."""
+        """Returns the conversion of each field of an object. `entries` is the result of `split_object`."""
         if self.has_plain_keys:
             return {
                 key: field.build_conversion(call("struct_extract", entries, key)) for key, field in self.fields.items()

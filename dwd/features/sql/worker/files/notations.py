@@ -24,9 +24,9 @@ from dwd.features.sql.worker.files.expressions import call, case_when, expressio
 EXACT_DIGITS, PRINTED_DIGITS = 15, 17
 """The digits that a DOUBLE always preserves, and the most digits with which programs print a DOUBLE."""
 PRINTED_BELOW = 1e13
-"""The magnitude below which a 17-digit number is accepted as a printed DOUBLE.
+"""The magnitude below which a 17-digit number is assumed to have been printed from a DOUBLE, and is read as one.
 
-At this magnitude and above, a DOUBLE could change the cents of a 17-digit amount.
+A larger 17-digit number could be an amount of money whose cents a DOUBLE would change.
 """
 LONG_DECIMAL = "DECIMAL(38,18)"
 MISSING = frozenset(
@@ -302,13 +302,17 @@ _ISO = (
     Notation(type="TIMESTAMPTZ_NS", pattern=f"{_ISO_DAY}(?:[ T]{_NANOSECOND}{_ZONE}?)?", evidence=_HAS_ZONE),
 )
 JSON_TIMESTAMP = rf"{_ISO_DAY}(?: {_MINUTE}:[0-5]\d(?:\.\d{{1,6}})?|T{_MINUTE}:[0-5]\d)?"
-"""Matches the offset-free JSON strings that become timestamps. Other offset-free forms stay strings, as they do in
-DuckDB.
+"""Matches the JSON strings without a UTC offset that are read as timestamps.
+
+Other timestamp formats without an offset stay strings, as they do in DuckDB.
 """
 
 
 def temporal_notations(options: Options, marks: str) -> list[Notation]:
-    """Returns the date and time notations from the options, ISO 8601, and regional formats separated by `marks`."""
+    """Returns the date and time notations to try: those set in `options`, then ISO 8601, then regional formats.
+
+    Each character of `marks` is a separator that a regional date may have between its day, month and year.
+    """
     day, instant = (
         "" if (form := options.get(name, "")).lower() in {"iso", "auto"} else form
         for name in ("dateformat", "timestampformat")

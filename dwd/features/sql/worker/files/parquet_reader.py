@@ -82,7 +82,11 @@ def _read_schemas(source: Source, files: Sequence[File]) -> dict[File, _Schema]:
 
 
 def _read_schema(source: Source, file: File) -> _Schema:
-    """Returns the schema from a file's footer. It reads the same tail as DuckDB, so one request serves both."""
+    """Returns the schema from a file's footer.
+
+    It reads the same range at the end of the file as DuckDB does. That range is cached, so DuckDB needs no second
+    request.
+    """
     guess = min(file.size, max(TAIL_BYTES_MIN, min(TAIL_BYTES_MAX, 1 << (file.size // 1000).bit_length())))
     tail = source.query.files.read_range(file, file.size - guess, guess)
     length = int.from_bytes(tail[-_TRAILER_BYTES:-4], "little") + _TRAILER_BYTES

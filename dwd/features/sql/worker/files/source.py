@@ -1,4 +1,6 @@
-"""Holds what is needed to create the DuckDB view for one `read(...)` call or stored view: files, sample and scans.
+"""Defines `Source`, which builds the DuckDB view over the files of one `read(...)` call or one stored view.
+
+The CSV, JSON and Parquet readers use it to choose sample files and to create their scans.
 
 Invariant: paths and options reach DuckDB as values, never as SQL text. A view cannot have parameters, so it reads those
 values from a DuckDB variable.

@@ -26,7 +26,10 @@ from dwd.features.sql.worker.files.compression import CHUNK_BYTES
 SCHEME = "dwd"
 """The URL scheme of this file system. DuckDB may open only paths that begin with `dwd://`."""
 URL_PREFIX = rf"{SCHEME}://(?:[0-9]+#/)?"
-"""Matches the part of a URL before the bucket. The number distinguishes several URLs of one file."""
+"""Matches the part of a URL before the bucket name: `dwd://`, optionally followed by a number, as in `dwd://3#/`.
+
+The number makes the URL unique when a query reads the same file more than once.
+"""
 _SLASH = r"(?:[/\\]|%2f|%5c)"
 _PARENT = re.compile(rf"({_SLASH})(?:\.|%2e){{2}}(?={_SLASH}|\Z)", re.IGNORECASE)
 """Matches a ".." folder in a path, also if percent-encoded. DuckDB refuses every path that contains one."""
@@ -37,7 +40,10 @@ RANGES_AHEAD = 2
 _ZSTD_HEADER, _ZSTD_END, _ZSTD_BLOCK_BYTES = bytes.fromhex("28b52ffd0038"), b"\x01\x00\x00", 128 * KIB
 
 Content = Callable[[], Iterator[bytes] | None]
-"""A callback for each time DuckDB opens a file. It returns the text to read, or None for the stored bytes."""
+"""A callback that runs each time DuckDB opens a file.
+
+It returns the text that DuckDB should read, or None if DuckDB should read the file's bytes unchanged.
+"""
 
 
 class FoundFiles(AbstractFileSystem):  # type: ignore[misc]

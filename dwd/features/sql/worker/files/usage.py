@@ -138,9 +138,10 @@ def _find_ordered(node: Node) -> Iterator[Node]:
 
 
 def _trace_origins(node: Node, position: int, with_queries: Mapping[str, Node]) -> Iterator[tuple[Node, int]]:
-    """Yields the sources of the column at `position` in a query or table, each with the column's position there.
+    """Traces the column at `position` of a query or table one step back, to where its values come from.
 
-    A star node as the source means that any column could be meant.
+    Yields each source node with the column's position in that node. If the source is a `*` node, the column could be
+    any of those that the `*` selects.
     """
     if node.get("type") == "SET_OPERATION_NODE":
         yield from ((child, position) for child in node["children"])

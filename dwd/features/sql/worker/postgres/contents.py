@@ -1,4 +1,7 @@
-"""Emulates PostgreSQL's catalog for one caller: system tables, visible views, and nothing about other users."""
+"""Generates the rows of an emulated PostgreSQL system catalog for one user.
+
+The rows describe dwd's system tables and the views that this user can see. They reveal nothing about other users.
+"""
 
 from __future__ import annotations
 
@@ -78,7 +81,10 @@ class Contents:
         return makers[relation]() if relation in makers else iter(())
 
     def build_lookup_table(self, name: str) -> Mapping[str, str]:
-        """Returns a lookup table for the dialect's macros. Numbers are represented as text."""
+        """Returns the named map, in which the DuckDB macros that emulate PostgreSQL functions look up catalog data.
+
+        Numbers are represented as text.
+        """
         pairs: dict[str, Callable[[], Mapping[Any, Any]]] = {
             "facts": lambda: {"user": self._user, "database": DATABASE, "schema": SCHEMA},
             "settings": lambda: {row["name"].lower(): row["setting"] for row in self._list_settings()},

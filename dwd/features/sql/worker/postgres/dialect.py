@@ -28,7 +28,11 @@ _RELATIONS = {tuple(name.replace(INFORMATION, f"{INFORMATION_SCHEMA}.").split(".
 
 
 def check_postgres(query: Query) -> tuple[Checked, Callable[[int], int]]:
-    """Returns the executable statement, and a function that maps its byte offsets to the caller's positions."""
+    """Rewrites and validates the query's statement, and creates the macros and catalog tables that it uses.
+
+    Returns the executable statement, and a function that maps its byte offsets to positions in the client's original
+    text.
+    """
     rewriting = Rewriter(query.statement)
     text = apply_edits(query.statement.text, rewriting.edits)
     # The guard lets a refused function pass only if it is replaced for this very query.

@@ -1,7 +1,9 @@
 """Rewrites the SQL idioms that PostgreSQL drivers use to read the system catalog, so that DuckDB can run them.
 
-This step runs before `check_postgres`.
-Invariants: an edit never inserts a parameter value. The SQL guard checks the text after the edits.
+This step runs before `check_postgres`, which validates the statement.
+
+Invariants: an edit never inserts a parameter value into the SQL text. The edited text is what gets validated, so an
+edit cannot bypass the checks for forbidden SQL.
 """
 
 from __future__ import annotations

@@ -31,10 +31,10 @@ _FLOAT = re.compile(rb"float\b", re.IGNORECASE)
 
 _Position: TypeAlias = Callable[[int], int]
 _Hint: TypeAlias = tuple[Node, Node | PgType, bool]
-"""A type hint for a parameter.
+"""Evidence for a parameter's type, as a tuple of three items.
 
-It holds a node that may be a parameter, then a type or an expression of that type. The flag says whether the parameter
-is an array of that type.
+The first is a node that may be a parameter. The second is a type, or an expression that has that type. The third is
+True if the parameter is an array with elements of that type.
 """
 
 
@@ -102,9 +102,10 @@ class _Inference:
         return TEXT if kind is JSON and name != JSON.duckdb else kind
 
     def _binds_with_type(self, use: Node, kind: PgType, call: Node, parents: tuple[Node, ...]) -> bool:
-        """Returns whether the call binds with the parameter typed as `kind`.
+        """Returns whether DuckDB accepts `call` if the parameter `use` has the type `kind`.
 
-        A comparison around a subtraction must bind too: in `modified > now() - $1`, only an interval fits.
+        If the call is a subtraction inside a comparison, DuckDB must accept the whole comparison. For example, only an
+        interval fits in `modified > now() - $1`.
         """
         around = (parent for parent in parents[-1:] if parent["class"] in {"COMPARISON", "BETWEEN"})
         node = next((parent for parent in around if function_name(call) == "-"), call)

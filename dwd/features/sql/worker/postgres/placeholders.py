@@ -34,7 +34,8 @@ _NO_COLUMNS = frozenset({"current_date", "current_time", "current_timestamp", "l
 def stub_read_calls(text: str) -> list[Edit]:
     """Returns edits that replace each read() call that has parameters with a placeholder subquery.
 
-    The subquery has a NULL column for each name in the text.
+    The real columns are not known yet. The subquery therefore has a NULL column for each identifier in `text` that
+    could be a column name.
     """
     lexemes = [token for token in tokenize(text) if token.kind is not Kind.COMMENT]
     calls = [call for call in _find_read_calls(lexemes) if any(token.kind is Kind.PARAMETER for token in call)]
@@ -51,7 +52,7 @@ def stub_read_calls(text: str) -> list[Edit]:
 
 
 def require_named_columns(checked: Checked) -> None:
-    """Rejects `*`, which would expand to a placeholder's made-up columns."""
+    """Raises sql.invalid_read if the statement uses `*`, which would select a placeholder's made-up columns."""
     if any(node.get("class") == "STAR" for node in walk_nodes(checked.tree)):
         message = "the columns of read() are unknown until its parameters have values"
         hint = "name and cast the columns, as in SELECT id::bigint FROM read($1), or query a view"

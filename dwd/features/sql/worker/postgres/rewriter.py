@@ -1,7 +1,7 @@
 """Rewrites the PostgreSQL syntax that DuckDB cannot parse.
 
-Invariants: an edit inserts only constant text, never a parameter value. The SQL guard checks the text after the edits,
-so a faulty edit cannot bypass it.
+Invariants: an edit inserts only constant text, never a parameter value. The checks for forbidden SQL run on the edited
+text, so a faulty edit cannot bypass them.
 """
 
 from __future__ import annotations
@@ -136,7 +136,10 @@ class Rewriter:
                 return
 
     def _rewrite_parameter(self, index: int) -> Iterator[Edit]:
-        """Casts a parameter to its declared type, so that a description of the result holds for any value."""
+        """Casts a parameter to the type that the client declared for it.
+
+        The types of the result columns, as described to the client, then do not depend on the parameter's value.
+        """
         token, oids = self._at(index), self._statement.parameter_oids
         name = token.text[1:]
         value = self.values.get(name)
@@ -154,7 +157,7 @@ class Rewriter:
                 yield Edit(token.end, token.end, f"::{target} ")
 
     def _is_array(self, index: int) -> bool:
-        """Returns whether the token stands where only an array can: in ANY or ALL, or before a cast to one."""
+        """Returns whether the token must be an array: it is the argument of ANY or ALL, or is cast to an array type."""
         if self._at(index + 1).word == "::":
             return self._at(self._skip_schema(index + 2) + 1).word == "["
         return self._at(index - 2).word in {"any", "all"} and self._partners.get(index - 1) == index + 1

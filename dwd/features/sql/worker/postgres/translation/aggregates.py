@@ -1,4 +1,4 @@
-"""Translates aggregate functions."""
+"""Translates PostgreSQL's aggregate functions into DuckDB expressions that give the same results."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def _translate_collection(context: Context, value: Node, *separator: Node) -> No
 
 
 def _translate_percentile(context: Context, _: Node) -> None:
-    """Casts the ordered values to DOUBLE, because DuckDB would round the result to their scale."""
+    """Casts the ORDER BY values of a percentile to DOUBLE. DuckDB would round the result to the input's scale."""
     for order in _orders(context.node):
         if context.kind(order["expression"]) in {"decimal", "real"}:
             order["expression"] = cast(order["expression"], "DOUBLE")

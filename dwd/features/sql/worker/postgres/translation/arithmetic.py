@@ -1,4 +1,4 @@
-"""Translates arithmetic and rounding."""
+"""Translates PostgreSQL's arithmetic and rounding into DuckDB expressions that give the same results."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Translates the operators and functions on arrays."""
+"""Translates PostgreSQL's array operators and functions into DuckDB expressions that give the same results."""
 
 from __future__ import annotations
 
@@ -50,9 +50,9 @@ def require_one_dimension(context: Context, element: Node) -> None:
 
 
 def translate_subscript(context: Context, node: Node) -> Node | None:
-    """Translates a subscript so that negative indexes do not count from the end.
+    """Translates an array subscript so that negative indexes do not count from the end, as they would in DuckDB.
 
-    A subscript of a call, such as split(key, '/')[-1], is DuckDB syntax and keeps its meaning.
+    A subscript on the result of a function call, such as split(key, '/')[-1], is DuckDB syntax and keeps its meaning.
     """
     value, *bounds = node["children"]
     plain = [bound["class"] == "CONSTANT" or function_name(bound) == "list_value" for bound in bounds]

@@ -1,4 +1,7 @@
-"""Translates casts. TRY_CAST, and casts to type names that only DuckDB has, keep DuckDB's behavior."""
+"""Translates PostgreSQL's casts into DuckDB expressions that give the same results.
+
+Two kinds of cast keep DuckDB's behavior: TRY_CAST, and casts to type names that only DuckDB has.
+"""
 
 from __future__ import annotations
 
@@ -113,8 +116,8 @@ def cast_numerics_to_real(context: Context, node: Node) -> None:
 def format_significant(context: Context, node: Node, scale: int = 0) -> Node:
     """Builds an expression that formats a float as text, omitting the last digits, which are rounding errors.
 
-    A `numeric` normally keeps 14 digits. A large amount keeps a 15th if it fits in `scale` decimals, so that the amount
-    does not lose its cents.
+    A PostgreSQL `numeric` that is computed as a DOUBLE normally keeps 14 significant digits. A large value keeps 15 if
+    the 15th is within the first `scale` decimal places. A large amount of money then does not lose its cents.
     """
     if context.kind(node) == "numeric":
         size = constant(10 ** (DIGITS - min(scale, _AMOUNT_SCALE_MAX)))
@@ -123,7 +126,10 @@ def format_significant(context: Context, node: Node, scale: int = 0) -> Node:
 
 
 def round_to_whole(context: Context, name: str, node: Node) -> Node:
-    """Applies the function `name` (round, trunc, floor or ceil) to a `numeric`, after removing its rounding error."""
+    """Applies the function `name` (round, trunc, floor or ceil) to a `numeric` that is computed as a DOUBLE.
+
+    The value's floating-point error is rounded away first, because it could move the result to the wrong integer.
+    """
     return call(name, round_digits(context, node))
 
 
@@ -185,7 +191,7 @@ def _to_numeric(context: Context, node: Node) -> Node | None:
 
 
 def _to_array(context: Context, node: Node) -> Node | None:
-    """Applies the cast to each element, if DuckDB's own cast would differ."""
+    """Translates a cast to an array type. Elements are cast one by one if DuckDB's cast differs from PostgreSQL's."""
     child, element = node["child"], node["type_expr"]["children"][0]
     scalar = strip_bound_type(node) | {"type_expr": element}
     null = scalar | {"child": constant(None)}

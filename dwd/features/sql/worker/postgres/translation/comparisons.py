@@ -1,4 +1,4 @@
-"""Translates comparisons of rows, `real`, `char(n)` and `jsonb`."""
+"""Translates comparisons of rows, `real`, `char(n)` and `jsonb`, so that DuckDB gives PostgreSQL's results."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ def translate_null_test(context: Context, node: Node) -> Node | None:
 
 
 def _compare_rows(context: Context, how: str, rows: list[list[Node]]) -> Node | None:
-    """Compares field by field, because DuckDB takes a NULL in a row for an ordinary value."""
+    """Compares rows field by field, because DuckDB treats a NULL in a row as an ordinary value."""
     left, *others = rows
     if not left or any(len(row) != len(left) for row in others) or "DISTINCT" in how or "BETWEEN" in how:
         return None
