@@ -25,11 +25,10 @@ POLL_SECONDS = 0.1
 
 
 async def restart_audit_log(context: FeatureContext, reason: str, by: str) -> None:
-    """Starts a new audit log, which records the loss of the old log.
+    """Starts a new audit log, and writes a record into it which says that the old log was lost.
 
-    Waits until a signed Merkle root covers that record.
-
-    Raises SafetyRefused, Conflict or Unavailable.
+    Waits until a signed Merkle root covers that record. Raises SafetyRefused if a replica of the old log may still
+    exist. Also raises Conflict or Unavailable.
     """
     restart = Restart(meta=context.meta, clock=context.clock)
     if (founded := await restart.find_group_record()) is not None:

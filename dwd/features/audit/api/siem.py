@@ -1,4 +1,7 @@
-"""The Siem service: adds, lists, removes and tests the sinks of the audit trail."""
+"""The Siem service, which adds, lists, removes and tests sinks.
+
+A sink is an external system, such as a SIEM or a syslog server, to which audit records are forwarded.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Creates the audit log's signing key and Raft group, as soon as the control group's version supports them.
+"""Creates the audit log's signing key and its Raft group (the audit group).
+
+This happens as soon as the control group, which is the Raft group for cluster-wide state, runs a version that supports
+the audit log:
 
 1. The control group's leader stores a new key in the control group, and names itself the bootstrap node.
 2. The bootstrap node creates the audit group, with itself as the only voter.
@@ -50,7 +53,8 @@ class BootstrapState:
     note: bytes = b""
     """The encoded audit event that records a restart of the audit log.
 
-    In the new log, only batches that were in flight to the lost group can precede this event.
+    It is normally the first event of the new log. Events can precede it only if a node was already sending them when
+    the old log was lost.
     """
 
 
@@ -119,7 +123,10 @@ class Restart:
         return sum(record.value.restarts for record in self._groups.read_local(self._meta.view))
 
     async def find_group_record(self) -> Kept[BootstrapState] | None:
-        """Returns the record of the current group, or None while one is being created. Raises Conflict."""
+        """Returns the record which says that the audit group exists, or None while the group is being created.
+
+        Raises Conflict if the control group's version is too old to restart the audit log.
+        """
         if self._meta.version(CONTROL_GROUP) < RENEWAL_VERSION:
             raise version_needed_error("restarting the audit log", RENEWAL_VERSION)
         return await self._groups.find(NAME)

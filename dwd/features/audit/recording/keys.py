@@ -1,5 +1,8 @@
 """Manages and rotates the audit log's signing key, and runs the worker that signs Merkle roots.
 
+The key is stored in the control Raft group. The records and their numbered roots are in another Raft group, the audit
+group.
+
 After a rotation, the control group keeps only the former key's public half and `last_root`. That is the number of the
 last root that the key may have signed. Readers verify older roots against those two values, and sign the roots again
 with the current key. One key therefore verifies a whole export. A root's digest excludes its signature, so attestations
@@ -165,7 +168,10 @@ class RootSigner:
         return Progress.IDLE
 
     async def sign_through(self, head: TrailHead) -> None:
-        """Covers all records up to this head with signed roots. Any node may call it, also concurrently."""
+        """Ensures that signed Merkle roots cover all records up to `head`, the end of the log as the caller read it.
+
+        Any node may call this method, and several may do so at the same time.
+        """
         if head.last > head.cut:
             await self._replicas.propose(CutRoot(through=head.last))
             head = await self._replicas.head()
@@ -180,7 +186,7 @@ class RootSigner:
     async def _sign(self, head: TrailHead) -> None:
         """Signs the unsigned Merkle roots up to `head`.
 
-        Each root is confirmed by a second replica first, so that tampering with one disk does not earn a signature.
+        A second replica must confirm each root first. A root that was forged on one disk is therefore not signed.
         """
         for number in range(head.signed + 1, head.roots + 1):
             question = ListRoots(index_min=head.index, first=number, last=number)

@@ -66,7 +66,7 @@ _BEHIND = gauge(
 
 @contextmanager
 def export_gauges(status: Callable[[], RecorderStatus]) -> Iterator[None]:
-    """Exports the gauges during the block."""
+    """Exports the gauges of this node's audit event queue while the context is open."""
     with ExitStack() as stack:
         stack.callback(_UNAVAILABLE.watch(lambda: float(status().stalled)))
         stack.callback(_WAITING.watch(lambda: status().waiting))

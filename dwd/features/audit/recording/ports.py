@@ -35,15 +35,18 @@ class AuditLog(Protocol):
 class AuditReader(Protocol):
     """Reads the audit log from any node, and checks the hashes of what it returns.
 
-    Every method raises Unavailable when no replica answers, and Corrupt ("audit.chain_broken") when none that answers
-    is intact. Only `head(fresh=True)`, `root_now` and `trim` wake the group or need its quorum.
+    Every method raises Unavailable if no replica answers, and Corrupt ("audit.chain_broken") if all replicas that
+    answer are damaged.
+
+    Ordinary reads need no quorum, and let the log's Raft group stay idle. `head(fresh=True)`, `root_now`, `rotate_key`
+    and `trim` need its quorum.
     """
 
     async def head(self, *, fresh: bool = False) -> Head:
-        """Returns the extent of the log. Later reads on this node reach at least as far.
+        """Returns the range of records in the log. Later reads on this node see at least these records.
 
-        A fresh head includes every event recorded before the call, and every event queued on this node. Only a fresh
-        head is confirmed by a second replica.
+        With `fresh`, the range includes every event recorded before the call, and every event queued on this node. Only
+        then does a second replica confirm the result.
         """
         ...
 
@@ -55,7 +58,10 @@ class AuditReader(Protocol):
         ...
 
     async def query(self, query: Query, *, cursor: int = 0, limit: int = 1000) -> Page:
-        """Returns records in the order of the chain. A cursor is the sequence number at which to begin."""
+        """Returns the matching records in log order, or in reverse if the query asks for the newest first.
+
+        `cursor` is the sequence number at which to begin.
+        """
         ...
 
     async def roots(self, first: int, limit: int) -> tuple[Root, ...]:
@@ -86,7 +92,10 @@ class AuditReader(Protocol):
         ...
 
     async def rotate_key(self) -> None:
-        """Replaces the key, and discards the old private key. The audit and control groups both need a quorum."""
+        """Replaces the signing key, and discards the old private key.
+
+        Both the audit log's Raft group and the control Raft group need a quorum.
+        """
         ...
 
     async def sign(self, message: bytes) -> bytes:

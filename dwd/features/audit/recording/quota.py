@@ -1,8 +1,8 @@
-"""Decides whose audited requests to refuse when the audit log runs low on space.
+"""Decides which callers' audited requests to refuse when the audit log runs low on space.
 
-A voter of the audit log's Raft group reports a space shortage in the control group. Every node reads those reports from
-its local replica. Each node also checks its own data disk, where it stores the events that it has not sent yet. The
-decision therefore needs no quorum, and adds no remote call to a request.
+A voter of the audit log's Raft group that is short of space writes a report to the control Raft group. Every node reads
+those reports from its local replica of the control group. Each node also checks its own data disk, where it stores the
+events that it has not sent yet. The decision therefore needs no quorum, and adds no remote call to a request.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ class Quota:
 
     @property
     def quiet_seconds(self) -> float:
-        """How long to sleep on an idle node. Such a node has nothing to refuse, and any request wakes this worker."""
+        """How long this worker may sleep while the node receives no requests. The next request wakes it."""
         return 0.0 if self._limit else QUIET_SECONDS
 
     async def work(self) -> Progress:

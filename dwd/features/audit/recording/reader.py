@@ -1,4 +1,4 @@
-"""Reads the audit log, requests signed roots and trims the log, from any node."""
+"""Reads the audit log, has its Merkle roots signed, and deletes archived records. Works on any node."""
 
 from __future__ import annotations
 

@@ -38,13 +38,13 @@ from dwd.meta.core.tx import INTEGER_MAX
 from dwd.runtime.tasks import Tasks
 
 LINGER_SECONDS = 0.25
-"""How long a batch stays open if no caller waits for it."""
+"""How long a batch collects more events before it is sent, if no caller waits for it."""
 GLANCE_SECONDS = 0.001
 QUIET_GLANCES = 5
 GATHER_SECONDS_MAX = 0.05
-"""The longest time that a batch stays open during a burst of callers.
+"""The longest time that a batch accepts more events while new callers of `record` keep arriving.
 
-The batch closes earlier once QUIET_GLANCES polls in a row find no new caller.
+The batch is sent earlier once QUIET_GLANCES polls in a row find no new caller.
 """
 RECORD_SECONDS = 5.0
 """The timeout of `record`. If a batch is in flight for longer, the log counts as unavailable."""
@@ -58,9 +58,10 @@ Callers share timers, because a timer for each caller would cost more than encod
 RETRY_SECONDS = 0.25
 SAVE_SECONDS = 0.5
 BATCHES_UNSAVED_MAX = 2
-"""The number of waiting batches above which they are written to disk, even if they are recent.
+"""If more batches than this wait to be sent, they are written to the spool, however recent they are.
 
-The backlog is checked every SAVE_SECONDS. It is also written if a batch has been waiting since the previous check.
+The queue is checked every SAVE_SECONDS. A shorter queue is written only if a batch has been waiting since the previous
+check.
 """
 LAST_SECONDS = 0.5
 """How long a stopping node waits for the audit log before it spools the remaining events."""
@@ -110,7 +111,11 @@ class _Waiting:
 
 
 class Recorder:
-    """Implements `AuditLog` while `running` is active. Call `wake` whenever the control group changes."""
+    """Implements `AuditLog` while the `running` context is open.
+
+    Call `wake` whenever the control Raft group's state changes, so that the recorder notices when the audit log has
+    been created.
+    """
 
     def __init__(
         self, *, node: NodeId, meta: Appender, spool: Spool, clock: Clock, bytes_max: int = BACKLOG_BYTES_MAX
@@ -230,7 +235,10 @@ class Recorder:
                 waiting.finish()
 
     async def _wait_for_more_events(self, batch: Batch) -> None:
-        """Keeps a batch open for more events until it is full, is awaited, or times out. A burst extends the wait."""
+        """Lets a batch collect events until it is full, a caller waits for it, or LINGER_SECONDS pass.
+
+        If several callers waited for the previous batch, this also waits until new callers stop arriving.
+        """
         age = min(max(0, self._clock.unix_ms() - batch.since_ms) / 1000, LINGER_SECONDS)
         began = self._clock.monotonic() - age
         while not batch.closed and batch not in self._waiting:

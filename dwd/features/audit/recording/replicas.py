@@ -67,7 +67,10 @@ class Replicas:
         self._suspected_at = float("-inf")
 
     async def head(self, *, fresh: bool = False) -> TrailHead:
-        """Returns the head of the nearest intact replica. Raises Unavailable, Corrupt."""
+        """Returns the log's head (its range of records and its last hash) from the nearest intact replica.
+
+        Raises Unavailable or Corrupt.
+        """
         return (await self._read_nearest_head(fresh=fresh))[1]
 
     async def longest_head(self, *, fresh: bool = False) -> TrailHead:

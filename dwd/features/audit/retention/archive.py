@@ -1,7 +1,7 @@
-"""Manages the audit archive: a bucket that holds segments of the audit log and signed time stamps.
+"""Manages the audit archive: a bucket that holds segments (ranges of audit records) and signed timestamps.
 
 Its objects have a compliance-mode object lock. It is an ordinary bucket, so it is healed, replicated and backed up like
-any other. It is created on first use. The archive's state is stored in the control group.
+any other. It is created on first use. The archive's state is stored in the control Raft group.
 
 Invariant: listings return only objects that this module wrote, although administrators can write into any bucket. Each
 key ends in an authentication tag derived from the audit log's secret, so nobody else can make a valid key. Overwriting
@@ -46,9 +46,10 @@ _TAG_DIGITS = 16
 
 @frozen
 class Branch:
-    """A new archive folder, started after a recovery.
+    """A new archive folder, started after a recovery from quorum loss or a restart of the audit log.
 
-    It holds the records from `first` on, and its prefix contains `name`.
+    The log may then reuse sequence numbers that are already archived. The folder holds the records from `first` on, and
+    its key prefix contains `name`.
     """
 
     name: str
@@ -73,7 +74,7 @@ class ArchiveState:
     expired: int = 0
     """The sequence number of the last record whose segment was deleted because its retention ended."""
     recoveries: int = 0
-    """The count of cluster recoveries and log restarts when the archived segments were last compared with the log."""
+    """How many cluster recoveries and log restarts had happened when the archive was last compared with the log."""
     branches: tuple[Branch, ...] = ()
 
 
@@ -92,7 +93,7 @@ class Archive:
         self._tag_secret = b""
 
     def state(self) -> ArchiveState:
-        """Returns the local copy of the state, without waking the control group."""
+        """Returns the archive state from this node's replica of the control group. It may be slightly out of date."""
         return next((record.value for record in self._records.read_local(self._meta.view)), ArchiveState())
 
     async def fetch_state(self) -> ArchiveState:
@@ -101,7 +102,10 @@ class Archive:
         return record.value if record else ArchiveState()
 
     def is_protected(self, entry: ObjectInfo) -> bool:
-        """Returns whether a legal hold or the bucket's data class keeps the object beyond its retention."""
+        """Returns whether the object must be kept even after its object lock ends.
+
+        A legal hold can require this, and so can the retention rules of the bucket's data classification.
+        """
         return entry.lock.hold or self._meta.view.classification(entry.bucket).has_retention_or_hold
 
     def retention_years(self) -> int:
@@ -162,7 +166,7 @@ class Archive:
         return await self._records.update(_NAME, apply_hold)
 
     async def put(self, state: ArchiveState, stem: str, suffix: str, content: bytes) -> ObjectInfo:
-        """Stores a locked object under the key STEM.TAG.SUFFIX."""
+        """Stores a locked object under the key `<stem>.<authentication tag>.<suffix>`."""
         until = self._clock.unix_ms() + 1000 * years_to_seconds(state.years)
         lock = Lock(mode=LockMode.COMPLIANCE, until_unix_ms=until, hold=bool(state.hold))
         key, body, headers = await self._make_tagged_key(stem, suffix), GivenBody(content), ObjectHeaders(lock=lock)

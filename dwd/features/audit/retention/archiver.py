@@ -1,6 +1,9 @@
-"""Archives records in locked segments, maintains their retention, and trims what is safely archived.
+"""Archives audit records, maintains the archive's object locks, and trims archived records from the audit log.
 
-Invariant: a record is trimmed only after its segment was read back and its records matched the signed root.
+The log lives in its own Raft group, the audit group. To trim a record is to delete it there. The archive is a bucket of
+segments, which are locked objects that each hold a range of records.
+
+Invariant: a record is trimmed only after its segment was read back and its records matched the signed Merkle root.
 """
 
 from __future__ import annotations
@@ -152,10 +155,10 @@ async def _yield_as_page(records: Sequence[Record]) -> Pages:
 class Expiry:
     """Deletes archived segments whose retention has ended, oldest first.
 
+    It checks only once a day, because listing the archive wakes idle metadata shards.
+
     Invariant: a segment is deleted only if it has no legal hold, its records were trimmed, and the audit log has
     recorded its deletion.
-
-    It checks only once a day, because a listing wakes the shards.
     """
 
     def __init__(self, *, archive: Archive, reader: AuditReader, audit: AuditLog, clock: Clock) -> None:
@@ -209,15 +212,15 @@ class Expiry:
 
 
 class Reconciler:
-    """Resumes archiving after a recovery, which may have lost records that were already archived.
+    """Resumes archiving after a recovery from quorum loss, or after a restart of the audit log.
 
-    The audit log then reuses their sequence numbers. Locked segments cannot be replaced, so new ones go into a separate
-    folder, starting at the first record that differs.
+    The log may then have lost records that were already archived, and it reuses their sequence numbers. Locked segments
+    cannot be replaced, so new ones go into a separate folder, starting at the first record that differs.
 
-    Invariant: only a recovery or restart recorded in the control group starts a folder. Any other difference between
-    the log and its segments is an error.
+    `recoveries` returns the number of recoveries and restarts so far.
 
-    `recoveries` counts the cluster's recoveries and the log's restarts.
+    Invariant: only a recovery or restart recorded in the control Raft group starts a folder. Any other difference
+    between the log and its segments is an error.
     """
 
     def __init__(
@@ -232,7 +235,10 @@ class Reconciler:
         return state.recoveries < self._recoveries()
 
     async def compare_next_segment(self) -> None:
-        """Compares one segment with the log. Starts the new folder after the last segment or at a difference."""
+        """Compares the next archived segment with the log.
+
+        Starts a new archive folder if the two differ, or if all segments have been compared.
+        """
         recoveries, record = self._recoveries(), await self._archive.open()
         if record.value.recoveries >= recoveries:
             return

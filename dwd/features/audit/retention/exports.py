@@ -45,7 +45,7 @@ class Piece:
     done: int = 0
     total: int = 0
     stale: bool = False
-    """The audit group has no quorum, so the export may lack newer records."""
+    """Whether the export may lack newer records, because the audit log's Raft group has no quorum."""
 
 
 async def export(history: FullLog, query: Query, form: Form = Form.JSONL) -> AsyncGenerator[Piece, None]:
@@ -146,7 +146,7 @@ async def _find_first_match(history: FullLog, query: Query) -> int | None:
 
 
 def _describe_filters(query: Query) -> str:
-    """Returns the query in words, or nothing if it only names a period."""
+    """Returns the query's filters as text, or an empty string if it filters only by time."""
     words = [f"{name}={_quote_unusual(text)}" for name in (*MATCHED, "target_prefix") if (text := getattr(query, name))]
     times = (("since", query.since_ms), ("until", query.until_ms))
     return " ".join(words and [*words, *(f"{name}={format_instant(ms)}" for name, ms in times if ms)])

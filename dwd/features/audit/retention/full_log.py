@@ -1,4 +1,6 @@
-"""Reads the whole audit log: recent records from its Raft group, and trimmed ones from archived segments.
+"""Reads the whole audit log: recent records from its Raft group, and older records from the archive.
+
+The archive is a bucket of segments, which are objects that each hold a range of records.
 
 Invariant: no record is omitted silently. If a segment is missing or damaged, reading raises Corrupt.
 """
@@ -39,7 +41,10 @@ class FullLog:
         self._archive, self._clock = archive, clock
 
     async def head(self) -> tuple[Head, bool]:
-        """Returns the head, and whether it may be stale. The log stays readable while its group has no quorum."""
+        """Returns the log's range of records, and whether that range may be out of date.
+
+        If the log's Raft group has no quorum, the range comes from a single replica, so that the log stays readable.
+        """
         try:
             return await self.reader.head(fresh=True), False
         except Unavailable:

@@ -14,9 +14,10 @@ from dwd.net.middleware.request import Effect, Request
 
 _START_JOB, _SET_QUOTA = "Jobs/StartJob", "Lifecycle/SetQuota"
 _JOBS_ON_CONTENTS = frozenset({"bucket.copy", "bucket.empty", "bucket.import", "bucket.mirror", "object.delete"})
-"""The job kinds that access a bucket's contents.
+"""The kinds of background jobs that read, write or delete a bucket's objects.
 
-Other kinds only maintain a bucket. They stay allowed, because operators need them to remove a node.
+Other kinds only maintain a bucket's storage. They are allowed on the archive, because operators need them to remove a
+node.
 """
 
 

@@ -37,7 +37,7 @@ SEGMENT_RECORDS_MAX = 4_096
 SEGMENT_BYTES_MAX = MIB
 """The target size of a segment's events. The record that reaches this size is the segment's last."""
 KEY_OVERLAP_MS = HOUR_MS
-"""How long after a key rotation a segment signed with the old key may still be stored."""
+"""How long after a rotation of the signing key a segment that was signed with the old key may still be stored."""
 PIECE_BYTES = 128 * KIB
 PIECE_RECORDS = 250
 """How many bytes or records are processed in one turn of the event loop."""
@@ -57,7 +57,10 @@ class Segment:
 
 @frozen
 class Folder:
-    """The prefix that holds the records from `first` to `last`. Any other records there were lost in a recovery."""
+    """A key prefix in the archive, whose segments hold the records from `first` to `last`.
+
+    Its segments may also contain later records. Those are ignored, because the log lost them in a recovery.
+    """
 
     prefix: str
     first: int

@@ -72,9 +72,10 @@ def retention_context(context: FeatureContext) -> RetentionContext:
         return len(recovery_records(context.meta.view.topology())) + restart.count()
 
     async def find_oldest_needed() -> int | None:
-        """Returns the oldest record that must not be trimmed, if any.
+        """Returns the oldest record that must stay in the audit log's Raft group, if any.
 
-        The SIEM exporters of 1.1 cannot read archived segments, so their records stay while such an exporter may run.
+        Nodes of release 1.1 cannot read the archive when they forward records to a SIEM. While such a node may run,
+        records that have not been forwarded must stay.
         """
         if context.meta.version(CONTROL_GROUP) >= RENEWAL_VERSION:
             return None

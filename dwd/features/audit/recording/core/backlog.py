@@ -24,7 +24,7 @@ BATCH_BYTES = 256 * KIB
 """A batch closes when it reaches this size."""
 HELD_BYTES_MAX = 8 * MIB
 BACKLOG_BYTES_MAX = 256 * MIB
-"""HELD_BYTES_MAX limits the events in memory. BACKLOG_BYTES_MAX limits those in memory and on disk together."""
+"""The most bytes of queued events, in memory and on disk together. HELD_BYTES_MAX limits those in memory."""
 LOST_ACTION = "audit:ActsLost"
 
 

@@ -15,7 +15,10 @@ class Head:
     """The range of records in the audit log, and how far signed Merkle roots cover them."""
 
     first: int = 1
-    """The oldest record that is not trimmed. It is `last + 1` if there is none."""
+    """The sequence number of the oldest record that has not been trimmed (deleted after archiving).
+
+    It is `last + 1` if no record remains.
+    """
     last: int = 0
     hash: bytes = GENESIS
     """The hash of the record `last`."""

@@ -37,7 +37,10 @@ class Usage:
 
 @frozen
 class Shortage:
-    """One node's report that it is low on space. `voters` is the audit group's voter count as that node sees it."""
+    """One node's report that it is low on space.
+
+    `voters` is the number of voters in the audit log's Raft group, as that node sees it.
+    """
 
     limit: int = 0
     reason: str = ""

@@ -1,4 +1,7 @@
-"""Determines which objects a job accesses, and audits the job's start before any access."""
+"""Determines which objects a background job, such as a bucket copy, accesses.
+
+If a bucket requires it, the job's start is recorded in the audit log before any access.
+"""
 
 from __future__ import annotations
 
@@ -28,9 +31,9 @@ def record_job_start(middleware: Middleware, request: Request) -> Awaitable[None
 
 
 def job_accesses(kind: str, arguments: Mapping[str, str]) -> Iterator[tuple[Effect, str, str]]:
-    """Yields the effect, bucket and prefix of each access that a job makes on its user's behalf.
+    """Yields the effect (read, write or delete), bucket and prefix of each access that a job makes for its user.
 
-    Restore jobs yield nothing, because they need no access grant.
+    Jobs that restore data yield nothing, because their user needs no permission to access the objects.
     """
     if kind == "bucket.copy":
         for effect, end in ((Effect.READ, "from"), (Effect.WRITE, "to")):

@@ -1,12 +1,14 @@
 """Records requests in the audit log. Events never contain headers, query strings or bodies.
 
+Strict auditing is a bucket's highest audit level: a request fails if its record cannot be written.
+
 Invariants:
 * under strict auditing, a request's record is durable before the request changes anything or gets a response. Only a
   refusal may be sent earlier;
 * without strict auditing, this module refuses a request only if it needs a record and the log is short of space.
 
-Refused requests cannot flood the log, because they are counted in periods. The first refusals of a period get
-individual records, and the rest are summarized as counts.
+To keep refused requests from flooding the log, time is divided into periods of REFUSALS_SECONDS. The first refusals of
+a period get individual records, and the rest are summarized as counts.
 
 Invariants:
 * every refusal is in exactly one record;
@@ -70,7 +72,10 @@ RECORD_WAIT_SECONDS = 1.0
 REFUSALS_SECONDS = 60.0
 KEY_USE_SECONDS = 3_600.0
 KEY_USES_MAX = 16_384
-"""The most (key, address) pairs remembered as already recorded. At this limit, all pairs are forgotten."""
+"""The most pairs of access key and IP address that are remembered, so that their use is not recorded again.
+
+At this limit, all pairs are forgotten.
+"""
 IN_VAIN_MAX = 1_000
 STRANGERS_IN_VAIN_MAX = 20
 """The most write requests per period that may get a "begun" audit record and then be refused.
@@ -258,7 +263,8 @@ class _SourceCounts:
 class RefusalCounts:
     """Counts the refusals of one period.
 
-    Individual records are written until half of the byte budget is used. The other half is for summary counts.
+    `bytes_max` is a budget for the size of their audit records. Refusals get individual records until half of the
+    budget is used. The other half is for summary counts.
     """
 
     def __init__(self, bytes_max: float = math.inf) -> None:
@@ -356,7 +362,11 @@ def extract_name_fields(request: Request) -> tuple[str, str, str, str, str]:
 
 
 def action_of(request: Request) -> str:
-    """Returns the action's name. Admin methods, and actions with a colon, have the same name in every API."""
+    """Returns the action name for the request's audit event, such as "s3:GetObject".
+
+    The prefix is normally the API that received the request. Admin methods always get "admin:", and an action that
+    already has a prefix keeps it.
+    """
     if ":" in request.action and "/" not in request.action:
         return request.action
     _, of_service, method = request.action.rpartition("/")

@@ -26,7 +26,10 @@ class AnchorKind(StrEnum):
 class AnchorRow:
     kind: AnchorKind
     place: str
-    """The name of a region, REMOTE/BUCKET[/PREFIX], or the URL of a time-stamping authority."""
+    """Where the roots are stored, depending on `kind`.
+
+    It is a region's name, `<name of a remote S3 server>/<bucket>[/<prefix>]`, or the URL of a timestamping authority.
+    """
     authority: bytes = b""
     """The certificates (PEM) that time stamps must chain to."""
     added_ms: int = 0
@@ -40,7 +43,8 @@ class AnchorRow:
     years: int = YEARS_MIN
     """The object lock period of the roots on a remote S3 server, in years.
 
-    While `relock_at` is not None, some stored roots may still have the previous lock period.
+    After a change, the locks of stored roots are extended page by page. `relock_at` is the next page, or None when all
+    are done.
     """
     relock_at: Position | None = None
 
