@@ -145,7 +145,11 @@ async def reactivate_node(job: RunningJob, mover: Mover, details: Details) -> No
 
 
 def warn_of_down_nodes(survey: Survey, leaving: NodeRow) -> tuple[str, ...]:
-    """Returns a warning if other nodes are down, because they cannot learn that `leaving` was removed."""
+    """Returns a warning if other nodes are down.
+
+    Those nodes cannot learn that `leaving` was removed. Until they are up again, their supervisor processes still
+    accept its requests to switch software releases.
+    """
     others = (row for row in survey.meta.view.topology().nodes if row.node != leaving.node)
     if not (down := [row.name for row in others if row.liveness is Liveness.DOWN]):
         return ()

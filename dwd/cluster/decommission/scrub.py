@@ -1,7 +1,8 @@
 """The job "scrub", which verifies all data on the chosen devices, throttled by client load or at full speed.
 
-Each node scrubs its own devices (`dwd.blocks.devices.scrub_worker`) and reports damage to repair. The job sends
-idempotent requests and sums up the progress. After a cancellation, the rest is scrubbed at the usual pace.
+Each node scrubs its own devices (`dwd.blocks.devices.scrub_worker`) and reports damaged fragments for repair. The job
+sends idempotent requests and sums up the progress. If the job is canceled, the regular background scrub verifies the
+remaining data at its usual pace.
 """
 
 from __future__ import annotations

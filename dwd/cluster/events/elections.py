@@ -1,8 +1,8 @@
-"""Reports the elections that this node won. All groups taken over from the same node share one event.
+"""Reports the Raft elections that this node won. All Raft groups taken over from the same node share one event.
 
-A new leader is elected before the control group marks the old leader down. The event therefore waits until the old
-leader is marked down or responds again. This way, the event log shows a node's failure before the elections that it
-caused.
+When a leader fails, its successor is elected before the control Raft group marks the failed node as down. The event
+therefore waits until the old leader is marked down or responds again. This way, the event log shows a node's failure
+before the elections that it caused.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from dwd.raft.host.leadership import NO_NODE, Election
 GATHER_SECONDS = 3.0
 """The period within which elections are combined into one event."""
 PATIENCE_SECONDS = 12.0
-"""The longest delay of an event. A new control leader marks an unresponsive node down well before this."""
+"""The longest delay of an event. Even a newly elected control group leader marks an unresponsive node down sooner."""
 HEARD_SECONDS = 1.5
 GROUPS_MAX = 1_000
 """The maximum number of groups in one event."""

@@ -1,8 +1,8 @@
-"""Sends this node's events to the control group, one at a time.
+"""Sends this node's events to the control Raft group, one at a time. That group stores the cluster's event log.
 
 Invariant: all nodes together send at most about EVENTS_PER_SECOND events per second, however much happens. Each node
 pauses between events, in proportion to the number of nodes. During the pause, each event source aggregates what it
-observes, in memory that is bounded by the number of Raft groups.
+observes. The memory for this is bounded by the number of Raft groups.
 Hazard: events that a node has not sent yet are lost when the node stops.
 """
 

@@ -39,7 +39,10 @@ class LocalContext:
     traffic: Traffic
 
     def validate_request(self, kind: str, arguments: Mapping[str, str], known: Collection[str]) -> None:
-        """Checks the arguments and version, and that no other failover runs. Raises InvalidArgument or Conflict."""
+        """Checks that the arguments are valid, that the cluster supports failovers, and that no other failover runs.
+
+        Raises InvalidArgument or Conflict.
+        """
         if unknown := sorted(arguments.keys() - {"reason", *known}):
             hint = f"valid arguments: {', '.join(known)} and reason"
             raise InvalidArgument("failover.arguments", f"{kind} has no argument {unknown[0][:40]!r}", hint=hint)
@@ -48,9 +51,9 @@ class LocalContext:
         self.history.require_none_running(kind, arguments)
 
     async def read_fresh_topology(self) -> Topology:
-        """Reads the current topology from the control group.
+        """Reads the current topology from the control Raft group.
 
-        The local replica may not yet show the changes made by a node that ran this job earlier.
+        The local replica is not used, because it may not yet show the changes made by a node that ran this job earlier.
         """
         survey = self.assessor.survey
         return await survey.meta.read(GetTopology(), deadline=survey.clock.monotonic() + READ_SECONDS)

@@ -1,7 +1,7 @@
 """Records the failovers inside this region, and ensures that only one runs at a time.
 
 Invariant: if two failover jobs start at once, the job with the higher id fails before it changes anything. Job ids are
-indexes in the control log, so both jobs agree on their order.
+indexes in the log of the control Raft group, so both jobs agree on their order.
 """
 
 from __future__ import annotations
@@ -32,9 +32,10 @@ PLAN_CHANGED = "job.plan_changed"
 
 @frozen
 class Entry:
-    """One failover. `manner` is "leader", "node", "zone" or "return".
+    """One failover. `manner` is "leader", "node", "zone" or "return" (a failback).
 
-    `targets` names the first nodes that took groups over. `longest_ms` is the longest interruption of any group.
+    `targets` names up to TARGETS_MAX of the nodes that became leaders of Raft groups. `longest_ms` is the longest
+    interruption of any group.
     """
 
     job: int
@@ -69,7 +70,10 @@ class History:
                 raise Conflict("failover.under_way", _describe_running(row), hint=_format_watch_hint(row))
 
     async def require_exclusive(self, job: RunningJob) -> JobRow:
-        """Refreshes the local control state and returns the job's row. Raises Conflict if an older failover is live."""
+        """Raises Conflict if an older failover job has not finished. Otherwise returns the stored state of `job`.
+
+        It first brings this node's view of the control group up to date.
+        """
         await self._meta.refresh_view(deadline=self._make_deadline())
         live = (await self._meta.read(ListJobs(limit=JOBS_LIVE_MAX), deadline=self._make_deadline())).jobs
         for row in live:

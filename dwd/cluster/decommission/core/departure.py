@@ -259,7 +259,11 @@ def _estimate_arrivals(facts: Facts, movement: Movement, node: NodeId) -> tuple[
 
 
 def _estimate_growth(facts: Facts, movement: Movement) -> Iterator[Arrival]:
-    """Yields the net growth of each device. Converting a block to another profile replaces all its fragments."""
+    """Yields the net growth of each device.
+
+    This estimate is used when blocks must be converted to another redundancy profile, because a conversion replaces all
+    of a block's fragments.
+    """
     for moved in movement.devices:
         space = facts.spaces.get(moved.device)
         if space is not None and (growth := movement.bytes_after.get(moved.device, 0) - space.used) > 0:

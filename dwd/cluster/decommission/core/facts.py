@@ -19,12 +19,12 @@ from dwd.raft.core.types import Configuration
 
 
 def group_name(group: GroupId) -> str:
-    """Names a group in a sentence."""
+    """Returns the name of a Raft group for use in a sentence."""
     return "the control group" if group == CONTROL_GROUP else f"group {group}"
 
 
 def group_label(group: GroupId) -> str:
-    """Names a group in a table cell, or as the label of a line."""
+    """Returns the name of a Raft group for use in a table cell, or as the label of a line."""
     return "control" if group == CONTROL_GROUP else group_name(group)
 
 
@@ -52,7 +52,7 @@ class GroupFacts:
 
 @frozen
 class Space:
-    """A device's space in bytes. `free` is what may still be written, and excludes the reserve."""
+    """A device's space in bytes. `free` is what may still be written, so it excludes any reserved space."""
 
     free: int
     total: int
@@ -63,7 +63,8 @@ class Space:
 class Facts:
     """A snapshot of the cluster, for planning a change to one node.
 
-    `spaces` omits devices whose nodes did not respond. `held_*` count what the metadata places on that node's devices.
+    `spaces` omits devices whose nodes did not respond. `held_blocks` and `held_bytes` count the data that the metadata
+    places on the devices of the node being changed.
     """
 
     topology: Topology
@@ -75,7 +76,10 @@ class Facts:
     held_blocks: int
     held_bytes: int
     goals: Mapping[Policy, str] = field(default_factory=dict)
-    """Maps each policy that has a survival goal to the name of one bucket that uses the policy."""
+    """Maps each redundancy policy that has a survival goal to the name of one bucket that uses the policy.
+
+    A survival goal names the kind of failure domain, such as a zone, whose loss the bucket must survive.
+    """
 
     def name_of(self, node: NodeId) -> str:
         return node_name(self.topology, node)

@@ -1,4 +1,7 @@
-"""Finds the survival goals that a node's departure or a layout change would break."""
+"""Finds the survival goals that a node's departure or a layout change would break.
+
+A survival goal names the kind of failure domain, such as a node or a zone, whose loss a bucket must survive.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Predicts how a node's departure affects each group: who takes its votes, and how many failures it still survives."""
+"""Predicts how a node's departure affects each Raft group: its new voters, and how many failures it still survives."""
 
 from __future__ import annotations
 
@@ -78,9 +78,10 @@ def _count_spare_voters(voters: Collection[NodeId], working: Collection[NodeId])
 
 
 def list_quorum_risks(facts: Facts, changes: Collection[GroupChange]) -> tuple[str, ...]:
-    """Reports leaderless groups, and those whose fault tolerance would drop to below LOSSES_DEFAULT.
+    """Describes the groups that have no leader, and the groups that would lose too much fault tolerance.
 
-    Groups with the same problem share a sentence.
+    A group loses too much if it would survive fewer voter failures than now, and also fewer than LOSSES_DEFAULT. Groups
+    with the same problem share a sentence.
     """
     groups_by_problem: dict[str, list[str]] = {}
     failed_over = facts.list_failed_over()

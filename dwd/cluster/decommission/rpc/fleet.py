@@ -1,4 +1,4 @@
-"""Fetches the state of all groups and devices over gRPC, as `dwctl raft status` and `cluster status` do."""
+"""Fetches the state of all Raft groups and devices over gRPC, as `dwctl raft status` and `dwctl cluster status` do."""
 
 from __future__ import annotations
 
