@@ -59,7 +59,7 @@ _SHA256 = re.compile(r"(?:^|,)\s*sha-256=:([A-Za-z0-9+/=]+):\s*(?=$|,|;)")
 
 @frozen
 class RestContext:
-    """The dependencies that all requests share. `filling` limits the buffers that receive request bodies."""
+    """The dependencies that all requests share. `filling` is the memory budget for receiving request bodies."""
 
     objects: Objects
     clock: Clock

@@ -24,7 +24,7 @@ class RestOptions:
     tls_proxy: bool = False
     """Whether a proxy terminates TLS. If so, tokens are accepted over plain HTTP from any address."""
     proxies: TrustedProxies | None = None
-    """The proxies whose X-Forwarded-For header determines the client that policies see."""
+    """The proxies that are trusted to report the client's address in X-Forwarded-For, for access policies."""
     tcp_proxies: TrustedProxies | None = None
     """Load balancers that must name the client in a PROXY header."""
     health_checkers: TrustedProxies | None = None

@@ -295,7 +295,7 @@ class RestServer:
         )
 
     def _is_local(self, sender: Sender, host: str) -> bool:
-        """Returns whether the client is local. A proxy, or a non-loopback Host (DNS rebinding), makes this false."""
+        """Whether the client is on this machine. False behind a proxy, or if Host is not loopback (DNS rebinding)."""
         name = host_name(host)
         is_proxied = self._options.tls_proxy or self._options.tcp_proxies
         return not is_proxied and is_loopback(sender.address) and (name == "localhost" or is_loopback(name))

@@ -1,7 +1,7 @@
 """Delivers S3 server access logs to their target buckets.
 
 Lines are buffered in memory, so a crash loses the latest ones. Delivery on AWS is also best effort. Each node writes
-its own log objects as the logged bucket's owner, who needs permission to do so.
+its own log objects. It acts as the owner of the logged bucket, so that owner needs write access to the target bucket.
 """
 
 from __future__ import annotations

@@ -2,7 +2,8 @@
 
 Unsigned requests are anonymous, and may do only what a bucket allows everyone.
 
-Hazard: if `Identity.signing` is None, chunk signatures cannot be verified. The request must then not contain any.
+Hazard: `Identity.signing` is None for anonymous and SigV2 requests, so the chunk signatures of a streamed body cannot
+be verified. Such a request must not have a body with signed chunks.
 """
 
 from __future__ import annotations
@@ -54,8 +55,8 @@ class Authenticator:
     async def authenticate(self, head: RequestHead, sender: Sender, request: Request) -> Identity:
         """Runs the middleware's checks, verifies the signature, and records the caller in `request`.
 
-        Raises the middleware's errors, Unauthenticated, InvalidArgument for a malformed request, or Unavailable if the
-        local copy of the control group is too stale.
+        Raises the middleware's errors, Unauthenticated, or InvalidArgument for a malformed request. Raises Unavailable
+        if this node's copy of the credentials, which come from the control Raft group, is too stale.
         """
         now_ms = self._clock.unix_ms()
         now_seconds = now_ms // 1_000
@@ -140,9 +141,9 @@ class Authenticator:
         return Identity(caller=_attach_facts(credential.caller, facts), payload=claim.payload, signing=None)
 
     def _check_sigv2_allowed(self, request: Request) -> None:
-        """Marks the request as SigV2, and raises if the options disable SigV2.
+        """Sets `request.signature_v2`, and raises if the options disable SigV2.
 
-        The mark is needed because a later check may still refuse SigV2 for the request's bucket.
+        The flag lets a later check refuse SigV2 for the request's bucket.
         """
         request.signature_v2 = True
         if not self._takes_version_2:

@@ -12,8 +12,9 @@ Invariants:
 * `chunks` returns normally only if the length, signatures and digests were right.
 * When memory is scarce, a leased buffer waits for its client for at most FILL_STEPS intervals of `step_seconds`.
 
-Hazard: if another process forwards the request, canceling `BodySource.read` loses bytes. So a separate task fills each
-block, and completes its current read even if the partial block was already passed on.
+Hazard: if another process forwards the request, canceling `BodySource.read` loses bytes. So reads run in a separate
+task, which a slow client does not cause to be canceled. If a partly filled block is passed on, the task finishes its
+current read and keeps those bytes for the next buffer.
 """
 
 from __future__ import annotations
@@ -209,7 +210,7 @@ class UploadBody:
             self._filler = None
 
     async def read_all(self, bytes_max: int) -> bytes:
-        """Returns a whole document. Raises InvalidArgument s3.malformed_xml if it is too long, and Busy."""
+        """Returns the whole body. Raises InvalidArgument s3.malformed_xml if it exceeds `bytes_max`, or Busy."""
         if (self._length or 0) <= bytes_max:
             async with aclosing(self.chunks()) as chunks:
                 if (document := await DOCUMENTS.read(chunks, bytes_max)) is not None:
@@ -258,7 +259,10 @@ class UploadBody:
                 lease.release()
 
     async def _lease_buffer(self, room: int) -> Lease | None:
-        """Leases memory for a buffer. If the body may be small, returns None instead of waiting. Raises Busy."""
+        """Leases memory for a buffer, waiting if none is free. Raises Busy.
+
+        A body that is not known to exceed SMALL_UPLOAD_BYTES never waits: it gets None instead.
+        """
         if (self._length or self._taken) <= SMALL_UPLOAD_BYTES:
             return self._filling.try_take(room, line=self)
         return await self._filling.take(room, deadline=self._filling.deadline_after(self._seconds_for(room)), line=self)

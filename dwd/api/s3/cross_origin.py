@@ -12,7 +12,7 @@ from dwd.base.errors import Corrupt, InvalidArgument, PermissionDenied, Unavaila
 from dwd.objects.ports import Objects
 
 KIND = "cors"
-"""The kind of the bucket configuration document that holds the CORS rules."""
+"""The name under which a bucket's CORS rules are stored among its other configurations."""
 _OPEN = (CorsRule(origins=("http*", "*"), methods=tuple(sorted(METHODS)), headers=("*",)),)
 """MinIO's default rule, which allows every origin.
 

@@ -10,7 +10,7 @@ from dwd.base.units import KIB, MIB
 from dwd.runtime.files import Buffer
 
 UNCOUNTED_BYTES = 256 * KIB
-"""The size up to which a document does not count against the memory limit. Such a document is never dropped."""
+"""The largest body that does not count against the memory limit. Such a body is never dropped to free memory."""
 BUFFERED_BYTES_MAX = 64 * MIB
 
 

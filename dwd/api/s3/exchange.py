@@ -97,7 +97,7 @@ class Exchange:
     async def parse_body(
         self, read: Callable[[bytes], Work[Document]], bytes_max: int, *, own_checksum: bool = True
     ) -> Document:
-        """Reads the whole body and parses it with `read`. Raises the errors of `body`, `read_all` and `read`."""
+        """Reads the whole body and parses it with `read`. Errors from reading, verifying and parsing propagate."""
         data = await self.body(own_checksum=own_checksum).read_all(bytes_max)
         return await run_in_steps(read(data))
 
@@ -114,11 +114,11 @@ class Exchange:
         )
 
     async def read_document(self, kind: str) -> bytes:
-        """Reads the bucket's configuration document of that kind, or b"" if there is none."""
+        """Reads the bucket configuration named `kind`, such as "cors". Returns b"" if it is not set."""
         return await self.objects.document(self.caller, self.head.bucket, kind, deadline=self.deadline())
 
     async def store_document(self, kind: str, document: bytes) -> None:
-        """Stores a configuration document for the bucket. An empty one deletes it."""
+        """Stores one configuration of the bucket, such as "cors". An empty `document` deletes it."""
         await self.objects.set_document(self.caller, self.head.bucket, kind, document, deadline=self.deadline())
 
     @property

@@ -24,7 +24,8 @@ class MainServer(Protocol):
         ...
 
     def suspects(self, request: Request) -> bool:
-        """Returns whether this caller's request must go through the main server's checks.
+        """Returns whether the request must be forwarded so that the main server can run its security checks on the
+        caller.
 
         This is called after authentication.
         """

@@ -86,7 +86,7 @@ def build_middleware_request(head: RequestHead, operation: Operation, record: Ac
 
 
 async def run_request(middleware: Middleware, request: Request, work: Awaitable[Reply]) -> Reply:
-    """Awaits `work`, then runs the middleware's `release` and `finish` stages.
+    """Awaits `work`, then runs the middleware's last two stages: `release` before the reply is sent, and `finish`.
 
     `work` itself must run the earlier stages, `check_before_auth` and `admit`. Errors from the work and the middleware
     propagate.

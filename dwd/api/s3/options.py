@@ -46,14 +46,17 @@ class GatewayOptions:
     A transfer may take `operation_seconds` plus the time that its body takes at this rate.
     """
     filling_bytes_max: int = 128 * MIB
-    """The memory budget for upload buffers of up to one block each. A request waits for a buffer before reading on."""
+    """The memory budget for upload buffers, each of which holds at most one storage block.
+
+    While the budget is used up, an upload waits for a buffer before it reads more of its body.
+    """
     step_seconds: float = 0.25
     """The time in which a client must send 256 KiB to count as fast. A slower client gets no upload buffer."""
     idle_seconds: float = 60.0
     """A request is aborted if its client sends or reads no body data for this long."""
     keep_alive_seconds: float = 75.0
     linger_seconds: float = 3.0
-    """How long bytes of a refused body are read and dropped, so that the client sees the answer."""
+    """How long the body of a refused request is read and discarded, so that the client can receive the error."""
     header_line_bytes_max: int = 16 * KIB
     header_lines_max: int = 256
     header_bytes_max: int = 64 * KIB
@@ -61,7 +64,7 @@ class GatewayOptions:
     customer_keys_over_http: bool = False
     """Whether SSE-C keys are accepted over plain HTTP, where eavesdroppers can read them."""
     signature_v2: bool = True
-    """Whether presigned URLs and upload forms may be signed with the old version 2."""
+    """Whether presigned URLs and upload forms may use the legacy AWS Signature Version 2."""
     bucket_log_seconds: float = 60.0
     """How long a bucket's access log lines are buffered before they are written as one log object."""
     backlog: int = 4_096

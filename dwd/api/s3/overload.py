@@ -16,14 +16,14 @@ from dwd.runtime.budget import ByteBudget, Lease
 REQUESTS_MAX = 16
 """The number of concurrent requests that run without queueing during overload.
 
-Further requests wait for a slot in a second pool of the same size.
+Further requests must first get a slot from the queue. The queue also has this many slots.
 """
 OF_ONE_METHOD_MAX = 12
-"""The slot limit per method, so that large uploads leave room for reads and probes."""
+"""The most slots that one HTTP method may hold, so that uploads leave room for reads and health probes."""
 WAIT_SECONDS = 20.0
 """The longest wait for a slot. A request then proceeds anyway, since long requests may hold all slots."""
 LASTS_SECONDS = 30.0
-"""How long requests queue after the last sign of overload."""
+"""How long queueing stays enabled after the node last reported overload."""
 
 
 class OverloadQueue:

@@ -39,7 +39,10 @@ The limit bounds memory use, because TLS may copy all data that it is given, how
 PACED_TLS_BYTES = 32 * KIB
 """The size of each TLS write to a slow client. Small writes leave most of the connection's TLS buffer unused."""
 FLUSHED_FROM_BYTES = 16 * KIB
-"""The reply size from which the write buffer is flushed. Smaller replies fit in the socket buffer."""
+"""The minimum reply size for which `send` waits until the write buffer is empty.
+
+Smaller replies fit in the kernel's socket buffer.
+"""
 MEASURE_SECONDS = 0.25
 """How long a download waits for its client before measuring the client's speed, and how long it measures."""
 

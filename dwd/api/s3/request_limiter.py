@@ -50,9 +50,9 @@ _DOWNLOAD_LINES = frozenset({"GET", "get_blob"})
 
 
 class Ticket:
-    """The resources of one request: its concurrency slot (`place`) and its overload queue lease (`turn`).
+    """The resources that one request holds.
 
-    Both are released together.
+    `place` is its concurrency slot, and `turn` is its slot from the `OverloadQueue`, if any. `release_slot` frees both.
     """
 
     __slots__ = ("place", "record", "request", "transfer", "transfers", "turn")

@@ -1,8 +1,8 @@
 """Reads an HTTP request body as a BodySource, with an idle timeout. It sends `100 Continue` on the first read.
 
 Hazard: if botocore expects `100 Continue` but gets a final status, it misreads all later responses on that connection.
-This happens even with an empty body. So the first read sends `100 Continue` whenever the client expects it. If the body
-is never read, the connection is closed instead of reused.
+This happens even with an empty body. So the first read sends `100 Continue` whenever the client expects it. If the
+handler never reads the body of such a request, the server closes the connection instead of reusing it.
 """
 
 from __future__ import annotations

@@ -76,8 +76,8 @@ _BUCKET_OUT = metrics.counter(
 ONLY_COUNTED = frozenset({"audit.full", "audit.too_many_refusals"})
 """The error codes that are counted but not logged by default.
 
-The audit log rejects requests with these errors to keep the disk from filling. Anyone can trigger them, so writing a
-log line for each would fill the disk anyway.
+Requests fail with these errors when the audit log stops accepting records, to keep the disk from filling. Anyone can
+trigger them, so a line in the node's own log for each would fill the disk anyway.
 """
 _LOG = structlog.get_logger("dwd.gateway")
 ANSWERS = frozenset({404, 409, 412, 416})
@@ -88,7 +88,11 @@ Every other 4xx, and 501, means that the request was invalid.
 NOT_OFFERED = 501
 
 Classes = Mapping[str, RequestClass]
-"""Maps timed operations to their SLO class. Copies, completions and batches are omitted: their size is unknown."""
+"""Maps each operation that has a latency SLO to its class of requests.
+
+Copies, multipart completions and batch deletes are omitted, because their body size does not show how much work they
+do.
+"""
 
 _OBJECT_OPERATIONS = (
     Operation.PUT_OBJECT,
@@ -106,7 +110,7 @@ S3_CLASSES: Classes = {operation.value: RequestClass.SMALL for operation in _OBJ
 
 @dataclass(slots=True, kw_only=True)
 class AccessRecord:
-    """One request as the access log shows it; filled while it is served."""
+    """The data about one request for logs and metrics. The fields are filled in while the request is served."""
 
     request_id: str
     method: str
@@ -224,7 +228,7 @@ def count_request(meter: SloMeter, record: AccessRecord, seconds: float, classes
 
 
 def _count_for_bucket(record: AccessRecord, seconds: float) -> None:
-    """Records per-bucket metrics. A name becomes a label only after a success proves that the bucket exists."""
+    """Records per-bucket metrics. A bucket's name becomes a label only after a successful request proves it exists."""
     outcome = "ok" if 200 <= record.status < 400 else "failed" if record.status >= 500 else "refused"
     bucket = BUCKETS.count_and_label(record.bucket, 1 if outcome == "ok" or BUCKETS.is_tracked(record.bucket) else 0)
     _BUCKET_REQUESTS.add(1, bucket=bucket, outcome=outcome)

@@ -1,1 +1,1 @@
-"""The admin API as JSON. Routes, requests and responses are derived from the gRPC descriptors."""
+"""Serves the gRPC admin API as JSON over HTTP. Routes and schemas are derived from the protobuf descriptors."""

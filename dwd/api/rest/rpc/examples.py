@@ -1,4 +1,4 @@
-"""Example request bodies, by method name."""
+"""Example request bodies for the OpenAPI document, by the name of the admin API method."""
 
 from __future__ import annotations
 

@@ -47,7 +47,8 @@ ITEMS_A_PIECE = 50
 BODY_BYTES_MAX = DOCUMENT_BYTES_MAX * 4 // 3 + 64 * KIB
 """The size limit of a request body.
 
-It fits the largest request, which carries a base64 document to be checked against a bucket's rules.
+The largest request is CheckDocument. It carries a base64-encoded document, to test it against a bucket's validation
+rules.
 """
 _BOOLEANS = {"true": True, "false": False}
 

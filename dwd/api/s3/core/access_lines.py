@@ -22,7 +22,7 @@ from dwd.objects.s3protocol.xml_read import children, find_child_text, malformed
 from dwd.objects.s3protocol.xml_write import document, element
 
 KIND = "logging"
-"""The kind of the bucket configuration document that names the access log's destination."""
+"""The name under which a bucket's logging configuration is stored among its other configurations."""
 _NOTHING = "-"
 _SECRET = re.compile(r"(Signature|Security(?:-|%2D)Token|customer(?:-|%2D)key)=[^&\s]*", re.IGNORECASE)
 """Matches the secrets in presigned URLs of both signature versions."""
@@ -86,7 +86,7 @@ class Access:
     operation: str
     key: str
     request: str
-    """Method, target and protocol."""
+    """The HTTP request line, such as `GET /photos/cat.jpg HTTP/1.1`."""
     status: int
     error: str
     sent: int
@@ -98,7 +98,10 @@ class Access:
     version: str
     signature_version: str
     auth_type: str
-    """How the request was authenticated. This and `signature_version` use the values of the policy condition keys."""
+    """How the request was authenticated, as a value of the policy condition key `s3:authType`.
+
+    Likewise, `signature_version` is a value of `s3:signatureversion`.
+    """
     host: str
     tls_version: str
 

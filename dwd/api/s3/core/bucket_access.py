@@ -58,7 +58,7 @@ def ownership_document(ownership: Ownership) -> bytes:
 
 
 def read_public_access_block(data: bytes) -> Work[PublicAccessBlock]:
-    """Parses the configuration. Omitted flags are off. Raises InvalidArgument s3.malformed_xml."""
+    """Parses a PublicAccessBlockConfiguration. Omitted flags are off. Raises InvalidArgument s3.malformed_xml."""
     tree = yield from parse_document(data, "PublicAccessBlockConfiguration")
     flags = {name: _BOOLEANS.get(text) for name, text in child_texts_by_name(tree).items()}
     if not flags.keys() <= BLOCK_NAMES.keys() or None in flags.values():

@@ -1,7 +1,7 @@
 """Parses the preconditions of S3 requests, such as If-Match, and evaluates those of reads.
 
-The preconditions of writes and copies are evaluated by the shard's Raft state machine. That makes the check and the
-write one atomic step.
+The preconditions of writes and copies are evaluated by the Raft state machine that stores the object's metadata. That
+makes the check and the write one atomic step.
 
 Source: RFC 9110 section 13.2.2 (order of evaluation), AWS "Conditional reads", "Conditional writes".
 """
@@ -74,8 +74,8 @@ def read_conditions(headers: Mapping[str, str]) -> ReadConditions:
 def parse_write_condition(headers: Mapping[str, str]) -> Precondition:
     """Parses If-Match or If-None-Match for a PUT, CompleteMultipartUpload or DELETE.
 
-    AWS itself accepts only * for If-None-Match. Raises InvalidArgument s3.not_implemented if both are present, or for a
-    date or size condition.
+    If-None-Match may list ETags, although AWS accepts only `*`. Raises InvalidArgument s3.not_implemented if both
+    headers are present, or if the request has a condition on the date or size.
     """
     match, none_match = headers.get("if-match"), headers.get("if-none-match")
     if _IF_MODIFIED in headers or _IF_SIZE in headers:
