@@ -22,11 +22,11 @@ CONSOLE_PAGES: ExtensionPoint[Sequence[Page]] = ExtensionPoint()
 REST_ENDPOINTS: ExtensionPoint[Callable[[AdminContext], Sequence[Endpoint]]] = ExtensionPoint()
 """Factories of REST endpoints that do not correspond to a method of an admin service."""
 LISTENERS: ExtensionPoint[Callable[[AdminContext], AbstractAsyncContextManager[None]]] = ExtensionPoint()
-"""Further listeners for clients. Each opens before the S3 listener, and drains after it."""
+"""Additional network listeners for clients. Each opens before the S3 listener does, and drains after it."""
 GUARDED_BUCKETS: ExtensionPoint[Callable[[ControlView, str], bool]] = ExtensionPoint()
-"""Predicates that return whether requests to a bucket need checks or auditing.
+"""Predicates that return whether a feature must check or audit the requests to a bucket.
 
-Gateway workers consult the daemon about requests to such a bucket.
+Gateway workers, the extra processes that serve S3, consult the daemon about requests to such a bucket.
 """
 SESSION_LIMITS: ExtensionPoint[Callable[[AdminContext], float]] = ExtensionPoint()
 """Hooks that return an idle timeout for sessions, in seconds. The shortest timeout applies."""

@@ -1,6 +1,7 @@
-"""Lets only admins change or pause the settings and workers that a feature lists in `Feature.admin_only`.
+"""Lets only admins change or pause the settings and background workers listed in `Feature.admin_only`.
 
-Some of them, such as those of the audit log, record what operators do. An ordinary operator must not turn them off.
+Some of these settings and workers, such as those of the audit log, record what operators do. So an operator without an
+admin role must not be able to turn them off.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Defines `AdminContext`, which gives admin operations access to a node's components, and the reports they return."""
+"""Defines `AdminContext`, which gives admin operations access to a node's components.
+
+It also defines the status reports that those components return.
+"""
 
 from __future__ import annotations
 
@@ -58,7 +61,7 @@ if TYPE_CHECKING:
 PEER_SECONDS = 2.0
 """The timeout for a status request to another node."""
 OPERATION_SECONDS = 25.0
-"""The timeout for an operator's request inside the cluster. dwctl waits a little longer."""
+"""How long the cluster works on an operator's request before it times out. dwctl waits a little longer."""
 LEADERLESS_SECONDS = 4.0
 TRANSFER_SECONDS = 3_600.0
 
@@ -117,7 +120,7 @@ class CertificateStatus:
 
 @frozen
 class S3Listener:
-    """This node's S3 endpoint and signing region. The control group stores the port."""
+    """This node's S3 endpoint and signing region. The port is not here, because the control Raft group stores it."""
 
     scheme: str
     host: str
@@ -233,7 +236,7 @@ class AdminContext:
     """The lifetime of the operator certificates that this node issues."""
     finder: Finder
     known_nodes: Callable[[], Iterable[NodeId]]
-    """Returns the cluster's known nodes. It works without a replica of the control group."""
+    """Returns the cluster's known nodes. It works even if this node has no replica of the control Raft group."""
     note_event: Callable[[AuditEvent], None]
     """Adds an event to the audit log without waiting."""
     child_processes: Callable[[], ChildProcesses] = ChildProcesses

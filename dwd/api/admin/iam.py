@@ -32,7 +32,7 @@ _NAME = register_field(
 
 
 def require_iam_support(context: AdminContext) -> None:
-    """Raises Conflict meta.version_needed unless the cluster's active version supports IAM."""
+    """Raises Conflict meta.version_needed unless the cluster has activated a metadata version that supports IAM."""
     if context.meta.version(CONTROL_GROUP) < VERSION:
         raise version_needed_error("managing policies, roles and the limits of keys", VERSION)
 
@@ -79,7 +79,8 @@ def build_link_edits(kind: Entity, names: Iterable[str], attribute: str, *, pres
 async def validate_policy(document: str, context: AdminContext | None = None) -> str:
     """Validates a policy and returns it without surrounding whitespace. Raises InvalidArgument access.malformed_policy.
 
-    With a context, it raises Conflict meta.version_needed while some node may be unable to read the policy.
+    If `context` is given, it also checks that every node's release can parse the policy. It raises Conflict
+    meta.version_needed if the policy needs a version that the cluster has not activated.
     """
     text = document.strip()
     blank_lines = "\n" * document.count("\n", 0, document.find(text))  # errors count the lines of the user's file

@@ -2,8 +2,8 @@
 
 An operator creates a join token, which holds a certificate that permits only a join request. The new node presents the
 token, and proves that it holds its own private key. In return it gets a node certificate, and the cluster's keys
-encrypted for that node. The certificate is signed by the cluster's CA, whose key is stored encrypted in the control
-group.
+encrypted for that node. The node certificate is signed by the cluster's CA, whose key is stored encrypted in the
+control Raft group.
 """
 
 from __future__ import annotations
@@ -98,7 +98,11 @@ async def admit_node(context: AdminContext, token_id: str, joining: JoiningNode)
 
 
 def _require_version(context: AdminContext, node: JoiningNode) -> None:
-    """Raises VersionRefused unless the new node knows the active version, and can run beside the other daemons."""
+    """Raises VersionRefused unless the joining node's release is compatible with the cluster.
+
+    The node must support the version of Raft commands that the cluster uses. Its release must also be close enough to
+    that of the other nodes.
+    """
     active = max(context.meta.version(group) for group in (CONTROL_GROUP, *context.meta.shards()))
     if node.version_newest < active:
         raise VersionRefused(

@@ -1,4 +1,8 @@
-"""Admin operations on the keyring, named keys, and the encryption and compression of buckets."""
+"""Admin operations on encryption keys, and on the encryption and compression of buckets.
+
+The keyring holds the versions of the cluster's key, which wraps (encrypts) other keys. A named key is a key that an
+operator creates, and that a bucket or a request selects by name.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +48,8 @@ async def count_wrapped_keys(context: AdminContext) -> Counter[tuple[BoxKind, in
 async def create_named_key(context: AdminContext, name: str) -> NamedKeyRow:
     """Creates a named key. Raises InvalidArgument, AlreadyExists or Busy.
 
-    A key that was replicated to this region counts as created, so that a script may create it in every region.
+    If another region has already replicated a key of that name here, that key is returned without an error. So a script
+    can run the same command in every region.
     """
     command = CreateNamedKey(name=name, sealed_key=new_named_key(context.keyring(), name))
     try:
@@ -76,8 +81,9 @@ async def set_named_key_enabled(context: AdminContext, name: str, *, enabled: bo
 async def warn_of_locked_objects(context: AdminContext, name: str) -> str:
     """Records and returns a warning if disabling the key may make locked objects unreadable. Otherwise returns "".
 
-    A request can name any key, so every bucket with object lock may be affected, whatever its default key is. Only the
-    cluster writes to the audit archive, so that bucket is affected only if this is its default key.
+    A client can choose any named key for an upload. So every bucket with Object Lock may be affected, whatever its
+    default key is. The exception is a bucket that only the cluster writes to, such as the audit archive. Such a bucket
+    is affected only if `name` is its default key.
     """
     view, system = context.meta.view, await SYSTEM_BUCKETS.in_use(context)
     checked = (

@@ -1,6 +1,6 @@
 """Shows, plans, applies and reverts layouts. A layout is the versioned map that assigns blocks to devices.
 
-Planning stores the proposed layout in the control group, which is called staging it. Applying checks the staged
+Planning stores the proposed layout in the control Raft group, which is called staging it. Applying checks the staged
 layout's epoch (its version number) and hash. So only the layout that the operator reviewed takes effect, and no
 concurrent change is overwritten. A what-if plan, which assumes hypothetical changes, is never staged.
 """
@@ -152,7 +152,10 @@ def get_current_layout(context: AdminContext) -> Layout | None:
 
 
 def choose_display_profile(context: AdminContext, name: str, layout: Layout) -> Profile:
-    """Returns the profile for which each device's share of fragments is shown: the named one, or else the default."""
+    """Returns the redundancy profile to assume when showing each device's share of the fragments.
+
+    This is the profile called `name`, or the cluster's default profile if `name` is empty.
+    """
     topology = context.meta.view.topology()
     return choose_for_layout(
         Policy(profile=name or DEFAULT_PROFILE.effective_value(topology)), layout, topology

@@ -1,6 +1,6 @@
 """Adds, renews and revokes operators. Private keys stay with the operator; this module signs certificate requests.
 
-Every change is recorded, with who requested it, in the daemon's log, the control group and the audit log.
+Every change is recorded, with who requested it, in the daemon's log, the control Raft group and the audit log.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ _log = structlog.get_logger("dwd.admin")
 
 @frozen
 class Issued:
-    """A newly issued certificate and the operator's committed row. `certificate` and `authority` are PEM."""
+    """A newly issued certificate and the operator's stored record. `certificate` and `authority` are PEM."""
 
     row: OperatorRow
     certificate: bytes = field(repr=False)
@@ -110,11 +110,11 @@ async def revoke_operator(context: AdminContext, name: str, *, by: str) -> Opera
 async def issue_operator(context: AdminContext, peer: Peer, name: str, role_wanted: str, request: bytes) -> Issued:
     """Issues a new certificate to an operator whose certificate has expired or was lost.
 
-    The caller must hold this node's key. A new operator key invalidates the old one. The operator keeps their scope,
-    even after a revocation, unless they become an admin.
+    The caller must authenticate with this node's key. A new operator key invalidates the old one. An operator who is
+    restricted to certain buckets stays restricted, even after a revocation, unless they become an admin.
 
-    Without a control group quorum, nothing can be committed. An operator with an unchanged key then gets a one-day
-    certificate to recover the cluster. Raises PermissionDenied, InvalidArgument or SafetyRefused.
+    While the control group has no quorum, the change cannot be committed. An operator whose key is unchanged then gets
+    a one-day certificate, with which to recover the cluster. Raises PermissionDenied, InvalidArgument or SafetyRefused.
     """
     if peer.node_id != context.node:
         raise PermissionDenied(
@@ -149,7 +149,7 @@ async def issue_operator(context: AdminContext, peer: Peer, name: str, role_want
 
 
 async def find_operator(context: AdminContext, name: str) -> OperatorRow:
-    """Reads an operator's row. Raises NotFound."""
+    """Reads an operator's record from the control group. Raises NotFound."""
     listing = await context.meta.read(ListOperators(), deadline=context.deadline())
     for row in listing.operators:
         if row.name == name:

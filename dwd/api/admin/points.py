@@ -32,7 +32,7 @@ SETTINGS_CHECKS: ExtensionPoint[Callable[[AdminContext, Proposal], None]] = Exte
 NOT_ROLLED_BACK: ExtensionPoint[Callable[[str], bool]] = ExtensionPoint()
 """Predicates that return whether a settings rollback must skip a key."""
 REMOTE_CHECKS: ExtensionPoint[Callable[[AdminContext, str], Awaitable[None]]] = ExtensionPoint()
-"""Checks that raise if the named remote is still in use."""
+"""Checks that raise if a feature still uses the remote S3 server with the given name."""
 KEY_WARNINGS: ExtensionPoint[Callable[[AdminContext], Awaitable[str]]] = ExtensionPoint()
 """Hooks that describe what stays readable after an encryption key is disabled."""
 SYSTEM_BUCKETS: ExtensionPoint[Callable[[ControlView, str], bool]] = ExtensionPoint()

@@ -47,7 +47,7 @@ class Explanation:
 
 
 def get_failure_domains(context: AdminContext) -> Domains:
-    """Returns the cluster's failure domains. Raises Unavailable while there is no layout."""
+    """Returns the cluster's failure domains. Raises Unavailable while the cluster has no device layout yet."""
     return layout_domains(context.topology.layout())
 
 
@@ -65,9 +65,9 @@ async def explain(
 ) -> Explanation:
     """Explains the choice of a redundancy profile. Raises NotFound or InvalidArgument.
 
-    `what` is read as the name of a profile, or failing that of a bucket. If it is empty, the choice follows the policy
-    in `asked`. That policy also overrides a bucket's tier and criticality. `imagined` gives hypothetical failure
-    domains to use instead of the cluster's.
+    `what` names a profile or a bucket. If it could be either, it is a profile unless `is_bucket` is set. If `what` is
+    empty, the choice follows the policy in `asked`. A service tier or criticality in `asked` overrides that of the
+    bucket. `imagined` gives hypothetical failure domains to use instead of the cluster's.
     """
     bucket, policy = "", asked
     if is_bucket or (what and not _is_profile(what)):
@@ -98,7 +98,10 @@ async def explain(
 
 
 def resolve_scheme(context: AdminContext, policy: Policy) -> str:
-    """Returns the scheme that the policy currently selects, or "" while there is no layout."""
+    """Returns the redundancy scheme, such as rs-4-2, that the policy currently selects.
+
+    Returns "" while the cluster has no layout, which is the map that assigns blocks to devices.
+    """
     try:
         failure_domains = get_failure_domains(context)
     except Unavailable:

@@ -1,7 +1,7 @@
-"""Records each quorum recovery in the control group: who ordered it, when, and with which plan.
+"""Records each recovery from a lost Raft quorum: who ordered it, when, and with which plan.
 
-The record is a JSON value in the setting recovery.EPOCH, where EPOCH has 16 hex digits. Every surviving node keeps the
-full plan in its recovery.json.
+The record is a JSON value in the setting recovery.EPOCH of the control Raft group. EPOCH identifies the recovery, and
+has 16 hex digits. The record holds only the plan's hash. Every surviving node keeps the full plan in its recovery.json.
 """
 
 from __future__ import annotations

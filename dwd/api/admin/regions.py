@@ -1,4 +1,7 @@
-"""Admin operations on the regions of a federation: validate endpoints, invite or change a region, report status."""
+"""Admin operations on a federation, which is a set of clusters (regions) that replicate to each other.
+
+They validate a region's endpoints, invite or change a region, and report the status of the regions.
+"""
 
 from __future__ import annotations
 

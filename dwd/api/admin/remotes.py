@@ -1,4 +1,7 @@
-"""Manages remote S3 servers. Their keys are encrypted here and are never shown again."""
+"""Manages remotes, which are external S3 servers that the cluster connects to.
+
+Their secret keys are encrypted before they are stored, and are never shown again.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +36,10 @@ _log = structlog.get_logger("dwd.admin")
 
 @frozen
 class RemoteSpec:
-    """A remote's requested settings. Without an endpoint, an existing remote keeps its own and a new one uses AWS."""
+    """The requested settings of a remote.
+
+    If `endpoint` is empty, an existing remote keeps its endpoint, and a new remote uses AWS.
+    """
 
     name: str
     endpoint: str

@@ -27,7 +27,7 @@ from dwd.net.pki.peers import Peer, PeerKind
 
 KIND = "operator.scope"
 VERSION = 17
-"""The control group version from which every node enforces scopes."""
+"""The version of the control Raft group's commands from which every node enforces scopes."""
 BUCKETS_MAX = 64
 _PATTERN = re.compile(r"[a-z0-9][a-z0-9.-]{0,62}\*?")
 _WITHOUT_BUCKET = frozenset(
@@ -96,7 +96,8 @@ def is_job_in_scope(scope: Sequence[str], job: JobRow) -> bool:
 def require_job_in_scope(view: ControlView, peer: Peer, job: JobRow) -> None:
     """Raises PermissionDenied access.scope for a job outside the caller's scope.
 
-    Call it once the job is looked up, because the middleware sees only the job's name.
+    Call it after looking up the job. The middleware cannot make this check, because it sees only the job's name and not
+    its bucket.
     """
     if not is_job_in_scope(scope := scope_of(view, peer.name, peer.key), job):
         raise _make_scope_error(peer.name, scope)

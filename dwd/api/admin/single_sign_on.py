@@ -1,4 +1,4 @@
-"""Lets operators sign in through an OIDC provider. A sign-in yields an API token that lasts a working day.
+"""Lets operators sign in through an OIDC provider. A sign-in yields an API token that lasts eight hours.
 
 OIDC providers are replicated between regions, but the permission to operate a region must not be. Each region therefore
 stores its own sign-on settings for a provider. If any region deletes the provider or changes its issuer, those settings
@@ -40,7 +40,11 @@ _log = structlog.get_logger("dwd.admin")
 
 @frozen
 class SignOn:
-    """A provider's sign-on settings. Rules have the form ROLE:CLAIM=PATTERN, and the most privileged match wins."""
+    """A provider's sign-on settings.
+
+    Each rule has the form ROLE:CLAIM=PATTERN, and grants ROLE if that claim of the ID token matches PATTERN. If several
+    rules match, the most privileged role applies.
+    """
 
     issuer: str
     client_id: str
@@ -114,7 +118,7 @@ class SingleSignOn:
                 _ = await revoke_token(self._context, row.token, by=by)
 
     async def sign_in(self, through: SignOnProvider, claims: Claims) -> tuple[ApiTokenRow, str]:
-        """Issues an API token for verified OIDC claims. Returns its row and secret. Raises PermissionDenied."""
+        """Issues an API token for verified OIDC claims. Returns its record and secret. Raises PermissionDenied."""
         context, subject, role = self._context, str(claims["sub"]), _role_of(claims, through.settings.rules)
         if len(subject) > SUBJECT_CHARACTERS_MAX or not subject.isprintable():
             raise PermissionDenied("sign_on.subject", "the provider's subject is too long or not printable")

@@ -1,4 +1,8 @@
-"""Lists storage classes, and assigns a redundancy profile or a remote tier to one."""
+"""Lists S3 storage classes, and assigns a redundancy profile or a remote tier to a class.
+
+A redundancy profile, such as rs-4-2, says how blocks are stored in the cluster. A remote tier is a location on an
+external S3 server (a remote), to which the blocks of the class are moved.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +44,7 @@ class ClassView:
 
 
 def storage_classes(context: AdminContext) -> tuple[ClassView, ...]:
-    """Describes all storage classes. Raises Unavailable while there is no layout."""
+    """Describes all storage classes. Raises Unavailable while the cluster has no device layout yet."""
     topology, domains = context.meta.view.topology(), profiles.get_failure_domains(context)
     bucket = Policy(profile=profiles.default_profile(context))
     return tuple(

@@ -44,7 +44,7 @@ async def create_token(
     days: int,
     created_by: str,
 ) -> tuple[ApiTokenRow, str]:
-    """Creates a token, and returns its row and secret. Raises InvalidArgument, NotFound, Conflict or Busy."""
+    """Creates a token, and returns its record and secret. Raises InvalidArgument, NotFound, Conflict or Busy."""
     if role not in ROLES:
         raise InvalidArgument(
             "token.role", f"unknown role {role[:32]!r}", hint=f"use one of {', '.join(sorted(ROLES))}"

@@ -118,7 +118,8 @@ async def set_user(
 def require_restrictable_user(context: AdminContext, *, admin: bool) -> None:
     """Checks that a user can be barred from creating buckets.
 
-    Raises Conflict if the cluster's active version lacks IAM, and InvalidArgument if the user is an administrator.
+    Raises Conflict if the cluster has not activated a metadata version that supports IAM. Raises InvalidArgument if the
+    user is an administrator.
     """
     iam.require_iam_support(context)
     if admin:
@@ -190,7 +191,7 @@ def check_given_key(key: AccessKey) -> None:
 
 
 async def require_unused_key_id(context: AdminContext, access_key: str) -> None:
-    """Raises AlreadyExists if the federation has used this key ID before.
+    """Raises AlreadyExists if an access key with this ID has ever been replicated between regions.
 
     Reusing an ID is unsafe. A region on an older release may have missed the deletion of the old key. It would then
     keep the old secret and replicate it.
@@ -202,7 +203,7 @@ async def require_unused_key_id(context: AdminContext, access_key: str) -> None:
 
 
 async def set_access_key(context: AdminContext, access_key: str, *, enabled: bool | None) -> AccessKeyRow:
-    """Enables or disables a key, and returns its row. With None, it only reads. Raises NotFound."""
+    """Enables or disables a key, and returns its record. If `enabled` is None, it changes nothing. Raises NotFound."""
     if enabled is not None:
         status = Standing.ENABLED if enabled else Standing.DISABLED
         command = SetAccessKeyState(access_key=access_key, standing=status)

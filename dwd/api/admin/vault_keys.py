@@ -1,4 +1,4 @@
-"""Puts a named key under the protection of Vault, or changes how Vault is reached."""
+"""Has HashiCorp Vault wrap (encrypt) one of the cluster's named encryption keys, or changes how Vault is reached."""
 
 from __future__ import annotations
 

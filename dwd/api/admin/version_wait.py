@@ -1,6 +1,7 @@
-"""Waits for the control group to activate a version of its Raft commands, so that newer commands can be used.
+"""Waits for the control Raft group to activate a version of its commands, so that newer commands can be used.
 
-The control group activates a version within seconds, once every node supports that version.
+The control group holds the cluster-wide state. It activates a version within seconds, once every node supports that
+version.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Reads cluster events from the control group.
+"""Reads cluster events from the control group, which is the Raft group for cluster-wide state.
 
 Events matter most during an outage, so another replica answers if the group's leader cannot.
 """

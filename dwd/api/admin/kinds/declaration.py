@@ -3,7 +3,8 @@
 The declarations are used for backups, for `dwctl apply` and to generate the manual. They also tell whether a rollback
 to an earlier release is safe, and whether another region is ready for a failover.
 
-Invariant: every table of the control group and every kind of record belongs to exactly one declaration.
+Invariant: every table of the control Raft group, which holds the cluster-wide state, belongs to exactly one
+declaration. So does every kind of record in that group's general-purpose `records` table.
 """
 
 from __future__ import annotations
@@ -79,7 +80,7 @@ class Kind:
     handler: str = ""
     """The import path of the `Handler` subclass for this kind. Without one, it cannot appear in configuration files."""
     after: tuple[str, ...] = ()
-    """The kinds that this kind depends on. They are applied before it, and pruned after it."""
+    """The kinds that this kind depends on. Their entries are applied before this kind's, and deleted after them."""
 
 
 KINDS: ExtensionPoint[tuple[Kind, ...]] = ExtensionPoint()

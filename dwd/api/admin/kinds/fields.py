@@ -57,7 +57,7 @@ def wrap_secret(text: str) -> Secret:
 
 @contextmanager
 def attribute_errors_to(field_name: str) -> Iterator[None]:
-    """Turns an InvalidArgument into an InvalidField, so that the error names the field's line."""
+    """Turns an InvalidArgument into an InvalidField, so that the error can point to the field's line in the file."""
     try:
         yield
     except InvalidArgument as error:
@@ -65,14 +65,14 @@ def attribute_errors_to(field_name: str) -> Iterator[None]:
 
 
 def check_plain_name(name: str) -> None:
-    """Raises InvalidArgument for a name that the control group would refuse for a remote or a named key."""
+    """Raises InvalidArgument unless `name` is valid for a remote S3 server or a named encryption key."""
     if not _PLAIN_NAME.fullmatch(name):
         hint = "use 1 to 63 letters, digits, dots, dashes and underscores"
         raise InvalidArgument("config.invalid", f"{name[:64]!r} is not a valid name", hint=hint)
 
 
 def require_version(context: AdminContext, what: str, version: int) -> None:
-    """Checks that the cluster's active version is at least `version`. Raises Conflict meta.version_needed."""
+    """Raises Conflict meta.version_needed unless the cluster has activated this version of its Raft commands."""
     if context.meta.version(CONTROL_GROUP) < version:
         raise version_needed_error(what, version)
 

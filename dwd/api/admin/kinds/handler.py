@@ -26,7 +26,10 @@ E = TypeVar("E")
 Names = Annotated[tuple[str, ...], AfterValidator(lambda names: tuple(sorted(set(names))))]
 """A list of names, which is sorted and deduplicated on validation."""
 Secret = SecretStr | None
-"""A secret field, which must be at the top level of its entry. In a file, None keeps the stored secret."""
+"""The type of a secret field, which must be at the top level of its entry.
+
+If a configuration file omits the field, its value is None and the stored secret is kept.
+"""
 
 
 class Entry(BaseModel):
@@ -70,14 +73,14 @@ class Reference:
 class Handler(ABC, Generic[E]):
     """Reads and plans changes to the entries of one kind of configuration.
 
-    Each request builds its own handlers, after refreshing the local replica of the control group. `read` is called
-    first.
+    Each request builds its own handlers, after refreshing the local replica of the control Raft group. `read` is called
+    before any other method.
     """
 
     model: Any
     """The type of an entry, for pydantic's TypeAdapter. It is a subclass of `Entry`, or a string type for settings."""
     read_method: str
-    """The admin API method that a caller must be allowed to call to read the entries. This does not cover secrets."""
+    """The admin API method whose permission a caller needs to read the entries. It does not permit reading secrets."""
 
     def __init__(self, context: AdminContext) -> None:
         self.context, self.view = context, context.meta.view
@@ -107,7 +110,7 @@ class Handler(ABC, Generic[E]):
 
     @abstractmethod
     async def plan_removal(self, name: str, current: E, /) -> list[Call]:
-        """Returns the calls that remove an entry, or none if it is never pruned. Raises DwError."""
+        """Returns the calls that remove an entry, or no calls if applying a file never removes it. Raises DwError."""
 
     def normalize(self, name: str, wanted: E, current: E | None, /) -> E:
         """Normalizes an entry from a file, so that it can be compared with `current`. Raises DwError.

@@ -1,4 +1,7 @@
-"""Policies, groups and roles in a configuration file. A user's entry names its groups and roles."""
+"""Handles the IAM policies, groups and roles in a configuration file.
+
+The members of groups and roles are not listed here. Instead, each user's entry names its groups and roles.
+"""
 
 from __future__ import annotations
 
@@ -147,10 +150,10 @@ def refer_to_policies(names: Names) -> list[Reference]:
 
 
 def plan_links(holder: Entity, name: str, kind: Entity, wanted: Names, current: Names) -> list[Call]:
-    """Returns the calls that give an entity exactly these policies, groups or roles. Raises InvalidField.
+    """Returns the calls that give an entity exactly the `wanted` policies, groups or roles. Raises InvalidField.
 
-    Additions come before removals, unless that would exceed the limit. A grant or denial that is in both the old and
-    the new set then stays in effect throughout.
+    Additions come before removals, unless the entity would then have too many. So if both an old and a new policy grant
+    or deny something, that rule stays in effect during the change.
     """
     limit, section = REFERENCES_MAX[kind], _SECTIONS[kind]
     if len(wanted) > limit:

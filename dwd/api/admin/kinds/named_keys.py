@@ -1,4 +1,7 @@
-"""Named encryption keys in a configuration file. Key material is never in a file, and keys are never pruned."""
+"""Handles the named encryption keys in a configuration file.
+
+A file never holds key material, and applying a file never deletes a key.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""OIDC providers, and the single sign-on of operators through them, in a configuration file."""
+"""Handles the OIDC providers in a configuration file, and the settings that let operators sign in through them."""
 
 from __future__ import annotations
 

@@ -23,7 +23,8 @@ CONTACT_SECONDS = 8.0
 def can_contact(handler: Handler[Any], remote: str) -> bool:
     """Returns whether planning may contact the remote.
 
-    If the file adds or changes the remote, the caller needs permission to set remotes.
+    If the file adds or changes the remote, the caller needs permission to call SetRemote. Otherwise the remote must
+    already exist.
     """
     if remote in handler.planned.get("remotes", {}):
         return handler.may_call("Remotes/SetRemote")

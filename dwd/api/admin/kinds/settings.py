@@ -1,7 +1,9 @@
 """Reads and plans changes to the cluster settings in a configuration file.
 
-A setting is written as NAME, or with a scope as NAME@node/NODE, NAME@region/REGION or NAME@bucket/BUCKET. The setting
-of a storage class whose data is on a remote S3 server has the value remote:REMOTE/BUCKET.
+A setting is written as NAME, or with a scope as NAME@node/NODE, NAME@region/REGION or NAME@bucket/BUCKET.
+
+A storage class can keep its data on an external S3 server. Its setting then has the value remote:REMOTE/BUCKET, where
+REMOTE is the name under which that server is registered.
 """
 
 from __future__ import annotations
@@ -36,7 +38,8 @@ _OWN_COMMANDS: dict[AnySetting, str] = {
 }
 """The settings that a file cannot contain, each with the command that changes it.
 
-They are excluded so that pruning cannot activate a new version or disable a compliance framework.
+Applying a file with pruning resets the settings that the file omits. Resetting these could activate a new version of
+the Raft commands, or disable a compliance framework.
 """
 
 
@@ -153,7 +156,10 @@ def _find_remote_tier(name: str, value: str) -> str:
 
 
 def _format_value(setting: AnySetting, text: str) -> str:
-    """Returns the value in display form, or in stored form if the display form rounds it. Raises InvalidArgument."""
+    """Returns the value as it is shown to users, or as it is stored if the shown form would round it.
+
+    Raises InvalidArgument.
+    """
     value = setting.parse(text)
     with suppress(InvalidArgument):
         if setting.parse(shown := setting.kind.show(value)) == value:

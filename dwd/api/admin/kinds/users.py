@@ -1,4 +1,4 @@
-"""Users with their quotas, and access keys, in a configuration file."""
+"""Handles the users, user quotas and access keys in a configuration file."""
 
 from __future__ import annotations
 

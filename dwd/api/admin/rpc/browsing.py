@@ -45,7 +45,8 @@ KEY_CHARACTERS_SHOWN = 200
 REVOKED_MAX = 900
 """The most links that can be in the revoked state at once.
 
-Gateways read only one page of records. All revocations must fit in it, including those added concurrently.
+S3 gateways read only the first page of the stored revocations. The limit is below the page size, so that revocations
+that are added concurrently also fit in that page.
 """
 REVOKED_MS = (LINK_SECONDS_MAX + 3_600) * 1_000
 """How long a revocation is kept. This exceeds the lifetime of any link, even with clock skew."""
@@ -152,7 +153,7 @@ async def create_share_link(
 ) -> Link:
     """Creates a presigned link to an object. Raises InvalidArgument, NotFound or Conflict.
 
-    The link is returned only after a cluster event has recorded its creation.
+    The link is returned only after its creation is recorded in the cluster's event log.
     """
     if not 0 < seconds <= LINK_SECONDS_MAX:
         raise InvalidArgument(

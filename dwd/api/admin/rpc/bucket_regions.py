@@ -29,9 +29,10 @@ from dwd.pb.admin.v1 import bucket_regions_pb2_grpc
 from dwd.regions.strong.core import bucket_config
 
 RPO_SECONDS_MIN = 5
-"""The shortest RPO that a bucket may have.
+"""The shortest recovery point objective (RPO) that a bucket may have.
 
-Lag is measured once a second, so a shorter RPO would slow down a bucket that is not lagging.
+A bucket's writes can be slowed while its replication lag exceeds its RPO. Lag is measured only once a second, so a
+shorter RPO would also slow down a bucket that is not lagging.
 """
 SWITCH_SECONDS = 8.0
 """How long a call waits for strong consistency to turn on or off. Background workers then finish the switch."""

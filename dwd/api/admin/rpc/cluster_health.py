@@ -93,7 +93,10 @@ def _check_groups(reply: pb.ClusterStatusReply) -> Iterator[str]:
 
 
 def _check_audit_log(reply: pb.ClusterStatusReply, *, led: bool) -> Iterator[str]:
-    """Yields problems with the audit log. They only count as degraded, because the cluster runs without that log."""
+    """Yields problems with the audit log. `led` is whether the log's Raft group has a leader.
+
+    These problems make the cluster degraded but not unavailable, because it can run without the audit log.
+    """
     if not led:
         yield f"group {AUDIT_GROUP} (audit) has no leader: requests that must be audited first are rejected"
     for node in reply.nodes:

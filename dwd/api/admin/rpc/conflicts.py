@@ -1,4 +1,7 @@
-"""The Conflicts service, which resolves cross-region write conflicts individually or by a bucket's strategy."""
+"""The Conflicts service, which lists and resolves conflicts between writes to one key in different regions.
+
+An operator resolves a single conflict, or sets the strategy by which a bucket resolves its conflicts.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Derives a device's displayed state from its node's report, so that all views agree."""
+"""Derives a device's displayed state from its node's report, so that every command shows the same state."""
 
 from __future__ import annotations
 

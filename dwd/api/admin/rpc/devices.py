@@ -1,6 +1,7 @@
 """The Devices service, which lists the cluster's storage devices and controls their scrubbing.
 
-Each node reports its own devices. Devices of unreachable nodes are described from the control group's records.
+Each node reports its own devices. For an unreachable node, the service shows what the control Raft group has stored
+about the node's devices.
 """
 
 from __future__ import annotations
