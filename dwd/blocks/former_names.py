@@ -1,4 +1,7 @@
-"""Keeps classes and functions that only code written for earlier releases imports. See `dwd.base.former_paths`."""
+"""Keeps classes and functions that dwd no longer uses, so that code written for earlier releases can import them.
+
+See `dwd.base.former_paths`.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,7 @@ NOTED_MAX = 100_000
 
 
 class PacedFragments:
-    """Wraps `Fragments` and tags every read with one fixed `Purpose`, ignoring the caller's."""
+    """Wraps `Fragments` so that every read has the `purpose` given to the constructor, whatever the caller passes."""
 
     def __init__(self, fragments: Fragments, purpose: Purpose) -> None:
         self._fragments, self._purpose = fragments, purpose

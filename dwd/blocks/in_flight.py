@@ -1,4 +1,4 @@
-"""Tracks the in-flight fragment requests of one block, so that their caller wakes once for all of them."""
+"""Tracks the concurrent fragment requests of one block, so that the caller can wait for any or all of them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""Tracks each device's latency and failures, to decide when to hedge and which devices to avoid.
+"""Tracks each device's latency and failures, to decide when to hedge a request and which devices to avoid.
+
+To hedge is to send an extra request to another device when the first request is late.
 
 Each device has a ring buffer of recent latencies and a moving average. A device is *slow* when it takes several times
 as long as the others do. Reads then avoid it from the start, and one small probe per second detects its recovery.

@@ -1,4 +1,7 @@
-"""Remembers the fragments that failed and hedged writes may have left on devices."""
+"""Queues unused fragments for deletion.
+
+A write leaves such fragments on devices if it fails, or if it gives up on a slow device and uses another.
+"""
 
 from __future__ import annotations
 

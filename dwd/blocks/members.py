@@ -1,6 +1,7 @@
-"""Reads and verifies one small object (a *member*) from a shared block (a *bundle*).
+"""Reads and verifies one small object (a *member*) from a block that several objects share (a *bundle*).
 
-Page checksums cover every read. A read of the whole member also verifies the member's own checksum.
+Every read is verified against the checksums of the fragment pages that it touches. A read of the whole member also
+verifies the member's own checksum.
 """
 
 from __future__ import annotations

@@ -16,9 +16,9 @@ class BlockStore(Protocol):
     async def write(self, data: Buffer, *, policy: Policy, owner: Owner, deadline: float) -> StoredBlock:
         """Writes a block and returns its metadata row once every fragment is fsynced.
 
-        `deadline` is in monotonic seconds. If the write had to use a fallback profile, the row's `wanted` field names
-        the desired profile. Raises Busy if the block cannot be placed so that it survives one more loss. Also raises
-        Unavailable, NoSpace or DeadlineExceeded.
+        `deadline` is in monotonic seconds. The write may have to fall back to another erasure-coding profile than
+        `policy` asks for. The row's `wanted` field then names the desired profile. Raises Busy if the block cannot be
+        placed so that it survives one more failure. Also raises Unavailable, NoSpace or DeadlineExceeded.
         """
         ...
 
@@ -29,16 +29,19 @@ class BlockStore(Protocol):
         ...
 
     def validate(self, policy: Policy) -> None:
-        """Checks that the cluster can satisfy the policy.
+        """Checks that the cluster can satisfy the storage policy.
 
-        Raises InvalidArgument (blocks.unknown_profile, blocks.too_few_devices), or Unavailable without a layout.
+        Raises InvalidArgument (blocks.unknown_profile, blocks.too_few_devices) if it cannot. Raises Unavailable if
+        there is no layout yet, which is the map that assigns blocks to devices.
         """
         ...
 
     def wanted(self, policy: Policy, blocks: Sequence[StoredBlock]) -> tuple[StoredBlock, ...]:
-        """Returns the blocks' rows, marked for conversion to `policy`. The blocks were written under another policy.
+        """Returns the metadata rows of blocks that were written under another policy, marked for conversion to
+        `policy`.
 
-        Only each row's `wanted` field changes. It names the scheme that the block should be converted to.
+        Only each row's `wanted` field changes. It names the erasure-coding scheme that the block should be converted
+        to.
         """
         ...
 

@@ -33,13 +33,13 @@ from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.tasks import Tasks
 
 LAYOUT_SECONDS = 5.0
-"""How long a read waits if the block's metadata row names a layout that this node has not received yet."""
+"""How long a read waits for a layout (placement table) that the block's metadata names but this node lacks."""
 LAYOUT_LOOK_SECONDS = 0.02
 PROBE_DEADLINE_SECONDS = 10.0
 KNOWN_DOWN = "known_down"
 """The name of the field of the blocks.unreadable error that says whether waiting is pointless.
 
-The field is true if the control group lists too many of the block's devices as down. The caller should then not wait.
+The field is true if the cluster topology lists too many of the block's devices as down. The caller should not wait.
 """
 
 _DEGRADED = metrics.counter(
@@ -51,7 +51,7 @@ _DEGRADED = metrics.counter(
 
 
 def locate_fragments(topology: Topology, block: StoredBlock) -> dict[int, DeviceId]:
-    """Returns each fragment's device according to the row. Raises Unavailable if the layout is not known here."""
+    """Returns each fragment's device, by fragment index. Raises Unavailable if this node lacks the block's layout."""
     layout = topology.layout_of(block.layout_epoch)
     if layout is None:
         raise Unavailable("blocks.layout_unknown", f"this node does not have layout {block.layout_epoch}")
@@ -64,7 +64,7 @@ def locate_fragments(topology: Topology, block: StoredBlock) -> dict[int, Device
 
 
 def contradicts_row(head: FragmentHead, block: StoredBlock) -> bool:
-    """Returns whether a fragment's header contradicts the row: it is stale, swapped, or from another block."""
+    """Returns whether a fragment's header contradicts the block's metadata row, as that of a stale fragment does."""
     return (
         head.key.block != block.block
         or head.scheme != block.profile
@@ -116,7 +116,7 @@ class BlockReader:
         )
 
     async def _wait_for_layout(self, block: StoredBlock, deadline: float) -> None:
-        """Waits briefly for this node to receive the layout that the block's row names."""
+        """Waits briefly for this node to receive the layout that the block's metadata row names."""
         until = min(deadline, self.clock.monotonic() + LAYOUT_SECONDS)
         is_known = False
         while not is_known and self.clock.monotonic() < until:

@@ -16,14 +16,15 @@ LOST = "blocks.depot_lost"
 
 
 class TierStore(Protocol):
-    """Stores blocks in remote tiers, encrypted with their own key. The remote server learns only the blocks' lengths.
+    """Stores blocks in remote tiers. The blocks are encrypted, so the remote server learns only their lengths.
 
     A `deadline` applies only to the first bytes. A transfer that keeps making progress may end long after the deadline.
     """
 
     async def write(self, data: Buffer, stored: StoredBlock, *, owner: Owner, deadline: float) -> None:
-        """Stores the block in the tier that its scheme names. Returns once the server is verified to have these bytes.
-        Raises Unavailable AWAY.
+        """Stores the block in the tier that `stored.profile` names.
+
+        Returns after verifying that the server has these bytes. Raises Unavailable with the code AWAY.
         """
         ...
 

@@ -80,7 +80,7 @@ class ErasureBlockStore:
         options: StoreOptions | None = None,
         depots: TierStore | None = None,
     ) -> None:
-        """Creates the store. Blocks in remote tiers can be read or written only if `depots`, their store, is given."""
+        """Creates the store. `depots` is the store for remote tiers. Without it, their blocks are inaccessible."""
         self.reports = Reports()
         self.leftovers = Leftovers()
         self.latencies = Latencies(clock)
@@ -126,7 +126,7 @@ class ErasureBlockStore:
         return stored
 
     async def store_as(self, data: Buffer, scheme: Profile, *, owner: Owner, deadline: float) -> StoredBlock:
-        """Writes the block under exactly this scheme. Raises whatever `write` and `TierStore` raise."""
+        """Writes the block with exactly this redundancy scheme. Raises whatever `write` and `TierStore` raise."""
         if scheme.kind is Kind.DEPOT:
             stored = StoredBlock(
                 block=self.new_block_id(),
@@ -232,7 +232,7 @@ class ErasureBlockStore:
         )
 
     def resolve_policy(self, policy: Policy) -> Choice:
-        """Resolves the policy to a profile for the current layout."""
+        """Returns the erasure-coding profile that the storage policy selects for the cluster's current devices."""
         return choose_profile(policy, self.domains(), self._options.tier())
 
     def validate(self, policy: Policy) -> None:
@@ -240,11 +240,11 @@ class ErasureBlockStore:
         validate(policy, self.domains(), self._options.tier())
 
     def choose_scheme(self, profile: Profile, length: int) -> Profile:
-        """Returns the scheme that the profile uses for a block of this length."""
+        """Returns the concrete scheme (replicas or erasure code) that the profile uses for a block of this length."""
         return scheme_for(profile, length, small_block_bytes=self._options.small_block_bytes)
 
     def wanted(self, policy: Policy, blocks: Sequence[StoredBlock]) -> tuple[StoredBlock, ...]:
-        """Implements `BlockStore.wanted`: marks each row with the scheme that the policy requires, if it differs."""
+        """Implements `BlockStore.wanted`: sets each block's `wanted` field to the policy's scheme, if that differs."""
         rows = []
         for stored in blocks:
             scheme = self.choose_scheme(self.resolve_policy(policy).profile, stored.length).scheme
@@ -261,7 +261,7 @@ class ErasureBlockStore:
         return (wanted, "") if fallback is None else (fallback, wanted.scheme)
 
     def can_write(self, scheme: Profile, goal: Goal = Goal.NONE) -> bool:
-        """Returns whether the scheme can be written now, with one device per fragment and the goal met."""
+        """Returns whether the scheme can be written now, one device per fragment, and meet the survival `goal`."""
         return all(
             not describe_shortfall(scheme, domains)
             and meets_goal(goal, domains, data=scheme.data, parity=scheme.parity)
@@ -283,7 +283,7 @@ class ErasureBlockStore:
         return next((scheme for scheme in list_equivalent_profiles(wanted) if self.can_write(scheme, goal)), None)
 
     def domains(self) -> Domains:
-        """Returns the failure domains of the current layout. Raises Unavailable blocks.no_layout."""
+        """Returns the failure domains of the current layout (placement table). Raises Unavailable blocks.no_layout."""
         layout = self._topology.layout()
         if self._domains is None or self._domains[0] is not layout:
             self._domains = (layout, layout_domains(layout))

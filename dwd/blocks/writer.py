@@ -109,7 +109,7 @@ class BlockWriter:
         self.faults = WriteFaults(clock)
 
     async def write(self, encoded: Encoded, layout: Layout, deadline: float, terms: WriteRules) -> StoredBlock:
-        """Writes the block and returns its row. Raises NoPlacement, Busy (overloaded device) or DeadlineExceeded."""
+        """Writes the block and returns its metadata row. Raises NoPlacement, Busy (overload) or DeadlineExceeded."""
         return await _BlockWrite(self, encoded, layout, terms, InFlight(self.tasks, self.clock)).run(deadline)
 
     def is_preferred(self, device: DeviceId) -> bool:
@@ -141,7 +141,7 @@ class BlockWriter:
         return "" if self.latencies.is_usable(device, came_back_ms=view.changed_ms) else WriteFault.FAILED.value
 
     def is_unreachable(self, device: DeviceId) -> bool:
-        """Returns whether the device is down or failing, rather than just full or leaving."""
+        """Returns whether the device is down or failing. A device that is only full or draining is reachable."""
         view = self.topology.devices().get(device)
         if view is None or view.health is not DeviceHealth.UP:
             return True
@@ -194,7 +194,7 @@ class _BlockWrite:
         return all(device is None or index in self._stored for index, device in enumerate(self._places))
 
     def _assign_devices(self) -> None:
-        """Assigns each fragment to its layout device if possible, or else to a device with no other fragment."""
+        """Assigns each fragment to the device that the layout names if possible, or else to a substitute."""
         willing = self.terms.willing
         self._places = [
             device if device is not None and willing(device) else None
@@ -258,7 +258,7 @@ class _BlockWrite:
             self._resend_fragment(sent.index, deadline, error)
 
     def _exclude(self, device: DeviceId, fault: WriteFault, error: DwError | None = None) -> None:
-        """Excludes the device for this block. Later writes avoid it only if the device caused the error."""
+        """Excludes the device for this block. Later writes avoid it too, unless `error` is Busy or Conflict."""
         self._refusers[device] = fault
         if not isinstance(error, (Busy, Conflict)):
             self.writer.note_fault(device, fault)

@@ -19,7 +19,7 @@ from dwd.base.work import Work
 DEPTH_MAX = 64
 VALUES_MAX = 100_000
 NUMBER_CHARACTERS_MAX = 400
-"""The largest finite float, written out, has 309 digits."""
+"""The maximum length of a JSON number. It leaves room for the largest finite float, which has 309 digits."""
 VALUES_A_PIECE = 500
 
 Json = None | bool | int | float | str | list["Json"] | dict[str, "Json"]

@@ -1,8 +1,7 @@
-"""Matches untrusted regular expressions in bounded time.
+"""Matches untrusted regular expressions in bounded time, with the RE2 engine.
 
 RE2 never backtracks, so it has no lookaround or backreferences. The worst-case cost per character is the compiled
-pattern's size. Texts are rejected if size times length exceeds a limit.
-
+pattern's size. A text is rejected if its length times that size exceeds WORK_MAX.
 Source: Cox, "Regular expression matching can be simple and fast".
 """
 
@@ -17,7 +16,7 @@ PATTERN_CHARACTERS_MAX = 1_024
 PROGRAM_MAX = 4_000
 """The maximum number of RE2 instructions. `[a-z]{2,10}/.*` has about 30, and `.{1,255}` has 2,300."""
 WORK_MAX = 1_500_000
-"""The limit on instructions times text length. It keeps a match under 20 ms."""
+"""The limit on a pattern's RE2 instruction count times the text's length. It keeps a match under 20 ms."""
 WORK_A_STEP = 200
 """The matching work that takes about a microsecond. Work is measured as RE2 instructions times text length."""
 

@@ -17,9 +17,10 @@ def _no_facts(_: str) -> Mapping[str, int]:
 
 @frozen
 class Rule:
-    """A validation rule. `name` is a low-cardinality metric label.
+    """A validation rule for strings. `holds` returns whether a string is valid.
 
-    `allowed` appears in error messages, such as "3 to 63 characters".
+    `name` is used as a metric label, so there must be few distinct names. `allowed` describes valid input in error
+    messages, such as "3 to 63 characters".
     """
 
     name: str

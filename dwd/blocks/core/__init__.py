@@ -1,1 +1,1 @@
-"""The circuit breaker of a device. Pure: no I/O, clock or randomness."""
+"""Holds the circuit breaker for devices, as a state machine that uses no I/O, clock or randomness."""

@@ -50,7 +50,7 @@ class BadFragments:
         self.enqueue(BadFragment(device=device, key=key, cause=cause))
 
     def enqueue(self, finding: BadFragment) -> None:
-        """Queues a finding without counting it in the metric of bad fragments. Drops it if the queue is full."""
+        """Queues a bad fragment without counting it in the metric, unlike `add`. Drops it if the queue is full."""
         if len(self._waiting) >= FINDINGS_MAX:
             _DROPPED.add(1)
             return

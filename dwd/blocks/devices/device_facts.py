@@ -1,4 +1,4 @@
-"""A device's options, states and statistics."""
+"""Defines the options, states and statistics of a device, which is one disk that stores fragments."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class DeviceState(Enum):
     OPEN = "open"
     READ_ONLY = "read_only"
     REBUILDING = "rebuilding"
-    """Its index is being rebuilt from its volumes."""
+    """The device's fragment index is being rebuilt from its data files (volumes)."""
     FAILED = "failed"
     CLOSED = "closed"
 
@@ -51,8 +51,9 @@ class DeviceStats:
 class DeviceOptions:
     """A device's settings.
 
-    `scratch` is the directory to which a read-only device's index is copied. `vfs` is passed to FragmentIndex. The
-    sizes are upper limits, and small devices use less (`dwd.blocks.devices.volumes.sizes`).
+    `scratch` is the directory to which a read-only device's fragment index is copied. `vfs` names the SQLite virtual
+    file system for that index. The sizes are upper limits, and small devices use less
+    (`dwd.blocks.devices.volumes.sizes`).
     """
 
     scratch: Path | None = None
@@ -60,9 +61,10 @@ class DeviceOptions:
     volume_bytes: int = VOLUME_BYTES
     allocate_bytes: int = ALLOCATE_BYTES
     writing_bytes_max: int = QUEUE_BYTES_MAX * 3 // 4
-    """The limit on fragment bytes being written at once.
+    """The limit on fragment bytes being written at once. Further fragments wait.
 
-    Further fragments wait, because the journal would refuse them. The rest of the journal's queue is for compaction.
+    Writes go through the queue of the device's append-only journal, which refuses them when it is full. This limit
+    stays below the queue's size, and leaves the rest of the queue for compaction.
     """
     reserve_share: float = RESERVE_SHARE
     lock: Callable[[Path], Lock] = lock_directory

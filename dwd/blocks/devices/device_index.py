@@ -1,4 +1,7 @@
-"""Locates a device's index, and opens the volumes with it. An index that is damaged is rebuilt."""
+"""Opens a device's volumes (append-only files of fragments) together with their SQLite index.
+
+The index records where each fragment is. If it is damaged, it is rebuilt from the volumes.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +30,7 @@ _log = structlog.get_logger("dwd.blocks")
 
 @frozen(kw_only=False)
 class IndexPlace:
-    """Locates and opens one device's index. Its methods block."""
+    """Locates and opens one device's index. Its methods do blocking I/O."""
 
     directory: Path
     device: DeviceId
@@ -51,8 +54,10 @@ class IndexPlace:
         return FragmentIndex(path, self.journal, vfs=self.options.vfs)
 
     def _refresh_scratch_copy(self) -> None:
-        """Copies the index of a read-only device to the scratch directory, because rebuilding it would read the whole
-        disk. Any older copy is removed. Raises NoSpace rather than fill the metadata disk.
+        """Removes any old copy of the index from the scratch directory, and makes a new one if the device is read-only.
+
+        Without the copy, the index would have to be rebuilt by reading the whole disk. Raises NoSpace if the scratch
+        directory has too little free space.
         """
         if self.options.scratch is None:
             return

@@ -31,7 +31,7 @@ class Record:
     sequence: int
     """The record's position in the log. The numbering starts at 1 and has no gaps."""
     stamp: Stamp
-    """When the audit log accepted the record. Stamps never decrease, although event times may."""
+    """The timestamp at which the audit log accepted the record. Unlike event times, it never decreases."""
     node: NodeId
     """The node that reported the event."""
     previous: bytes

@@ -1,4 +1,4 @@
-"""Implements the keywords that apply subschemas to a value or to its contents.
+"""Implements the applicators of JSON Schema: the keywords that apply subschemas to a value or to its contents.
 
 Source: JSON Schema Core 2020-12, section 10.
 """
@@ -65,7 +65,7 @@ def none_of(nodes: Sequence[Node]) -> Part:
 
 
 def if_then_else(nodes: Sequence[Node]) -> Part:
-    """Implements if, then and else."""
+    """Implements the keywords `if`, `then` and `else`. `nodes` holds their three schemas, in that order."""
     condition, then, otherwise = nodes
 
     def validate(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
@@ -76,7 +76,7 @@ def if_then_else(nodes: Sequence[Node]) -> Part:
 
 
 def match_pattern(pattern: Pattern) -> Part:
-    """Implements pattern, which may match any part of a string."""
+    """Implements the `pattern` keyword. The regular expression may match any part of a string."""
 
     def validate(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
         text = str(value)

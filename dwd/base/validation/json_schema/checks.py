@@ -1,4 +1,4 @@
-"""Implements the keywords without subschemas, which check a value's type, size or range.
+"""Implements the JSON Schema keywords that have no subschemas. They check a value's type, size or range.
 
 Source: JSON Schema Validation 2020-12, section 6.
 """

@@ -61,7 +61,7 @@ class Node:
 
     checks: list[Check] = field(default_factory=list)
     parts: list[tuple[type, Part]] = field(default_factory=list)
-    """The applicators, each with the type of value that it applies to."""
+    """The keywords that apply subschemas (applicators), each with the type of value that it applies to."""
     steps: int = 1
     same_value: list[Node] = field(default_factory=list)
     """The subschemas that apply to the value itself, such as those of allOf, rather than to its members or items."""
@@ -112,7 +112,10 @@ class Validator:
         return None
 
     def count_steps(self, steps: int = 1) -> bool:
-        """Counts `steps`, and returns whether it is time to yield."""
+        """Adds `steps` to the total, and returns whether the caller should now yield to let other work run.
+
+        Raises InvalidArgument validation.schema_steps if the total has exceeded STEPS_MAX.
+        """
         self._steps += steps
         if self._steps < self._pause:
             return False
