@@ -56,7 +56,10 @@ class LeaderHandover:
         return self.get_eligible_nodes() - barred_from_leading(self._meta.view.topology(), self._clock.unix_ms())
 
     async def transfer_away(self, job: RunningJob, going: Collection[NodeId]) -> None:
-        """Transfers all leaderships away from the nodes, and reports the remaining ones until none is left."""
+        """Transfers all leaderships away from the nodes in `going`, and retries until those nodes lead no group.
+
+        While no transfer succeeds, the job's status names the groups that are left.
+        """
         while True:
             groups = await self._survey.fleet.groups()
             left = [group.name for group in groups if group.leader in going]
@@ -96,8 +99,8 @@ class LeaderHandover:
     async def _run_transfers(self, job: RunningJob, moves: Sequence[Move]) -> list[GroupId]:
         """Runs the transfers and returns the groups whose leadership moved.
 
-        The control group is transferred last and alone, so that its pause does not inflate the interruptions measured
-        for other groups.
+        The control group, which is the Raft group for cluster-wide state, is transferred last and alone. Its pause then
+        does not inflate the interruptions measured for other groups.
         """
         took: dict[Move, float] = {}
         shards = iter([move for move in moves if move.group != CONTROL_GROUP])

@@ -1,4 +1,7 @@
-"""Tells the listeners of this node whether it is failed over or stopping, and counts the requests that are left."""
+"""Tells this node's network listeners whether to accept clients, and counts the requests that they still serve.
+
+The listeners stop accepting clients when the node is failed over or is stopping.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,7 @@ from dwd.meta.core.control.queries import Topology
 class ListenerState:
     """Tracks whether this node's listeners accept client requests.
 
-    Every request checks this, so the result is cached until the control group's state changes.
+    Every request checks this, so the result is cached until the cluster topology changes.
     """
 
     def __init__(self, node: NodeId, topology: Callable[[], Topology | None]) -> None:
@@ -26,7 +29,7 @@ class ListenerState:
     def admission(self) -> Admission:
         """Returns whether the listeners are open, closing or closed to clients.
 
-        While this node has no copy of the control state, the last known failover state applies.
+        While this node has no copy of the cluster topology, the last known failover state applies.
         """
         topology = self._topology()
         if topology is not None and topology is not self._seen:
@@ -38,7 +41,7 @@ class ListenerState:
         return self._admission if self._admission is Admission.CLOSED else self._stopping or self._admission
 
     def set_stop_admission(self, admission: Admission) -> None:
-        """Sets how clients are treated from now on, since the daemon is stopping."""
+        """Records that the daemon is stopping, and sets whether the listeners still accept clients meanwhile."""
         self._stopping = admission
 
     def get_stop_admission(self) -> Admission | None:

@@ -1,6 +1,7 @@
-"""Runs automatic sharding on the control group's leader.
+"""Runs automatic sharding on the leader of the control group, which is the Raft group for cluster-wide state.
 
-Once per measurement window, the worker polls the shards and starts the job that `ShardBalancer` chooses.
+Once per measurement window, the worker polls the shards and starts the split, merge or move job that `ShardBalancer`
+chooses.
 
 A daily budget limits how many keys such jobs may move. Before a job starts, its keys are deducted from the budget by
 compare-and-swap. If an old and a new leader both try to start a job, only one of them therefore succeeds. If the leader
@@ -35,7 +36,10 @@ from dwd.runtime.worker import Progress
 VERSION = 15
 """The first control group version in which all nodes support shard reports and jobs."""
 NOTABLE_SHARE = 0.1
-"""The load at which a shard starts to affect leader balancing, as a share of the split limit for operations."""
+"""The load at which a shard starts to affect leader balancing.
+
+It is a fraction of the operations per second at which a shard is split.
+"""
 
 
 class BalancerWorker:

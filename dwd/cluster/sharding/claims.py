@@ -1,9 +1,9 @@
 """Releases claims on blocks that no shard uses any more (`dwd.meta.core.shard.resharding.foreign`).
 
-After a split, objects in one shard can refer to a block that another shard owns. A *claim* keeps the owner from
-deleting such a block. When a shard drops its references to the block, it asks all shards of the bucket whether they use
-it. If none does, it tells the owner to end the claim. Otherwise, a shard that still uses the block makes the same check
-when it drops its own references. Every step is safe to repeat.
+After a split, objects in one shard can refer to a block that another shard owns. A *claim* is a record that keeps the
+owner from deleting such a block. When a shard drops its references to the block, it asks all shards of the bucket
+whether they use the block. If none does, it tells the owner to end the claim. Otherwise, a shard that still uses the
+block makes the same check when it drops its own references. Every step is safe to repeat.
 
 Invariant: the queried shards and the owner are taken from the same shard map. A shard that has since been split or
 merged rejects the request, so an outdated map cannot hide a user of the block.

@@ -11,7 +11,7 @@ from dwd.cluster.sharding.survey import ShardSurvey
 
 @frozen
 class ShardContext:
-    """A node's sharding components. `gauges` and `balancer` are workers."""
+    """A node's sharding components. `gauges` and `balancer` run as background workers."""
 
     gauges: Gauges
     survey: ShardSurvey

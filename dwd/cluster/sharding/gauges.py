@@ -20,7 +20,10 @@ SHORTEST_REST_SECONDS = 0.05
 
 
 class Gauges:
-    """The worker that measures the load of local replicas per window. Control state changes wake it."""
+    """The worker that measures the load of local replicas in fixed time windows.
+
+    It also runs whenever the cluster-wide state in the control Raft group changes.
+    """
 
     name = "shards.load"
 
@@ -48,7 +51,7 @@ class Gauges:
     async def tell(self, groups: Collection[GroupId] = (), *, keys: bool = False) -> list[Report]:
         """Returns load reports for the local replicas of `groups`, or for all local shards if `groups` is empty.
 
-        Raises Unavailable if this node has no copy of the control state.
+        Raises Unavailable if this node has no copy of the cluster topology.
         """
         self._collect()
         length, reports = WINDOW.effective_value(self._meta.view.topology()), []

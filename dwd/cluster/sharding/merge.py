@@ -23,9 +23,10 @@ from dwd.meta.core.shard.queries import GetCounts
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 
 BLOCKS_MAX = 2 * MERGED_OBJECTS_MAX
-"""The most blocks that two shards together may hold to be merged. The object limit also applies to their sum.
+"""The limit on the total number of blocks in two shards that are merged.
 
-The limits keep a merge from taking seconds, because requests wait for it.
+MERGED_OBJECTS_MAX limits their total number of objects in the same way. Requests wait during a merge, and these limits
+keep that wait from lasting seconds.
 """
 RESTORE_KIND = "backup.restore"
 UNFINISHED_RESTORES = "restore.attempt"
@@ -86,4 +87,7 @@ class MergeKind:
         job.conclude(f"Shards {left} and {right} were merged into {' and '.join(map(str, children))}.")
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Does nothing. `Resharder` aborts the merge, or finishes it if a shard has already closed."""
+        """Does nothing, because `Resharder` aborts the merge.
+
+        If an old shard has already stopped serving for good, `Resharder` finishes the merge instead.
+        """

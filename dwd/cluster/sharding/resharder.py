@@ -75,7 +75,10 @@ class FoundingHost(Consensus, Protocol):
 
 
 class Resharder:
-    """The worker that carries out splits and merges on every node. Control state changes wake it."""
+    """The worker that carries out splits and merges on every node.
+
+    It runs whenever the cluster-wide state in the control Raft group changes.
+    """
 
     name = "shards.reshard"
 
@@ -151,7 +154,7 @@ class Resharder:
         return change.published and self._node in change.born
 
     async def _advance_voter(self, change: Resharding) -> bool:
-        """Takes this voter's next step. Returns whether pages are left to copy."""
+        """Takes this voter's next step. Returns whether database pages of the parents are left to copy."""
         children = [child.group for child in change.children]
         missing = [child for child in children if child not in self._founded and child not in self._host.groups()]
         if missing and self._node not in change.born:
@@ -176,8 +179,8 @@ class Resharder:
     async def _read_state(self, change: Resharding, parent: GroupId) -> ShardStanding:
         """Reads the state of a parent shard.
 
-        Once the parent may close, the read is linearizable. Such a read makes a follower apply committed entries
-        without the usual delay.
+        Once all voters are ready, the parent may close at any moment, and this read becomes linearizable. Such a read
+        makes a follower apply committed entries without the usual delay, so this node sees the closing sooner.
         """
         standing = await self._databases.readers(parent).answer(GetShardStanding(), index_min=ZERO_INDEX)
         if standing.closed_for or not _may_close(change):
@@ -197,8 +200,9 @@ class Resharder:
     def _is_voter_of(self, parent: GroupId) -> bool:
         """Returns whether the local replica of `parent` is a voter.
 
-        A new replica becomes a voter only once it has all the rows. Waiting for this keeps requests from stalling while
-        a merge's second parent is copied.
+        A new replica becomes a voter only once it has all the rows. This node reports that it is ready only after that.
+        Otherwise the first parent of a merge could close, and stall requests, while the second is still being copied
+        here.
         """
         status = self._host.status(parent)
         return any(voter.replica == status.replica for voter in status.configuration.voters())
@@ -295,7 +299,10 @@ def _may_close(change: Resharding) -> bool:
 
 
 def _guard_copy(work: Callable[[Mirrors], T], mirrors: Mirrors) -> T:
-    """Runs `work`, and turns StorageFailed into Busy. A failed copy must not stop the replica, whose file is intact."""
+    """Runs `work` on the copies of a parent. On StorageFailed, discards the copies and raises Busy instead.
+
+    A failed copy must not stop the parent's replica, whose own file is intact.
+    """
     try:
         return work(mirrors)
     except StorageFailed as error:

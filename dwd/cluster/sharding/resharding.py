@@ -1,7 +1,7 @@
 """The steps that the jobs "shard.split" and "shard.merge" share.
 
-The old shards are called parents, and the new ones children. `dwd.cluster.sharding.resharder` does the work on each
-voter.
+The old shards are called parents, and the new ones children. A parent is *closed* when it permanently rejects all
+requests. `dwd.cluster.sharding.resharder` does the work on each Raft voter.
 """
 
 from __future__ import annotations
@@ -92,7 +92,7 @@ class Steps:
                 raise _busy_error(parent, "is moving to other nodes")
 
     async def begin_resharding(self, job: RunningJob, cut: bytes = b"") -> None:
-        """Records the split or merge in the control group (step RESERVE).
+        """Records the split or merge in the control Raft group (step RESERVE).
 
         From then on, all parent shards get the first parent's voters, and keep them.
         """
@@ -221,9 +221,10 @@ def parse_shard_argument(
 
 
 def backup_warnings(steps: Steps) -> tuple[str, ...]:
-    """Returns a warning if the new shards will force a new base backup.
+    """Returns a warning if the split or merge will force a new base (full) backup.
 
-    This happens until an upgrade from 1.1 is finalized, because backups track shards by id until then.
+    Release 1.1 tracks backups by shard id, and the new shards have new ids. The warning therefore applies until the
+    upgrade from 1.1 is finalized.
     """
     if steps.meta.version(CONTROL_GROUP) >= INHERITED_VERSION or not steps.meta.view.has_records(BACKUP_TRACKS):
         return ()

@@ -91,7 +91,10 @@ class SplitKind:
         )
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Does nothing. `Resharder` aborts the split, or finishes it if the shard has already closed."""
+        """Does nothing, because `Resharder` aborts the split.
+
+        If the old shard has already stopped serving for good, `Resharder` finishes the split instead.
+        """
 
     async def _choose_split_key(self, arguments: Mapping[str, str], shard: GroupId) -> bytes:
         if AT in arguments:

@@ -1,4 +1,4 @@
-"""Stores the shard balancer's state in the control group, so that it survives a change of leader.
+"""Stores the shard balancer's state in the control Raft group, so that it survives a change of leader.
 
 The state consists of past decisions, the daily budget of moved keys, and each shard's daily and weekly load patterns.
 """
@@ -63,7 +63,10 @@ class BalancerStore:
         return seasons
 
     async def save_seasons(self, watches: Mapping[GroupId, Watch]) -> None:
-        """Saves a batch of seasonal patterns, the longest unsaved first, and removes those of deleted shards."""
+        """Saves the daily and weekly load patterns of a batch of shards, and removes the patterns of deleted shards.
+
+        The shards whose patterns were saved longest ago come first.
+        """
         now = self._clock.monotonic()
         shaped = (group for group, watch in watches.items() if watch.forecaster.seasons.has_daily_pattern)
         for saved, group in sorted((self._saved.get(group, -math.inf), group) for group in shaped)[:SAVES_AT_ONCE]:

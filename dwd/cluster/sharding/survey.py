@@ -24,7 +24,10 @@ class Reporters(Protocol):
 
 
 class ShardSurvey:
-    """Collects shard reports from the nodes that respond. Raises Unavailable without local control state."""
+    """Collects shard reports from the nodes that respond.
+
+    Methods raise Unavailable if this node has no copy of the cluster topology.
+    """
 
     def __init__(self, view: JobView, reporters: Reporters) -> None:
         self._view, self._reporters = view, reporters

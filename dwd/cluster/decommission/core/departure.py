@@ -154,7 +154,7 @@ class _CurrentTolerance:
         self.lost_nodes, self._lost_devices = len(down), len(away)
 
     def describe_reductions(self, survivals: Iterable[Survival]) -> Iterator[str]:
-        """Yields a refusal for each way in which a profile would lose fault tolerance."""
+        """Yields a reason to refuse the departure wherever a redundancy profile would lose fault tolerance."""
         for survival in survivals:
             before = survival.before
             if before is None:

@@ -1,1 +1,1 @@
-"""Decides, without I/O, whether the remaining nodes can take the load, and which of them leads each group."""
+"""Decides, without I/O, whether the nodes left after a failover can take the load, and which leads each Raft group."""

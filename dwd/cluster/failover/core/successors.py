@@ -1,4 +1,7 @@
-"""Chooses new leaders for groups. It uses the balancer's planner, so that the balancer does not undo the moves."""
+"""Chooses new leaders for Raft groups during a failover or a failback.
+
+It uses the same planner as the leader balancer, so that the balancer does not undo the leadership transfers.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +42,10 @@ def list_leader_candidates(group: GroupFacts, takers: Collection[NodeId]) -> dic
 
 
 def best_successors(group: GroupFacts, takers: Collection[NodeId]) -> tuple[NodeId, ...]:
-    """Returns the highest-priority successors. A lower-priority leader would just pass the group on to them."""
+    """Returns the candidates for leader that have the highest priority.
+
+    A leader with a lower priority would just transfer the leadership on to one of them.
+    """
     priorities = list_leader_candidates(group, takers)
     return tuple(node for node, priority in priorities.items() if priority == max(priorities.values()))
 
