@@ -18,7 +18,10 @@ from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import PLAIN_SELECT, children, function_name, parse, walk_nodes
 
 REPEATED_NODES_MAX = 40
-"""The largest operand, in nodes, that a template may repeat. It stops nested templates from growing exponentially."""
+"""The largest operand, in syntax tree nodes, that may be copied when an SQL template uses it more than once.
+
+A larger operand is evaluated once into a variable. This stops nested templates from growing exponentially.
+"""
 PRINTED_DEPTH_MAX = 100
 STAR: Node = {"class": "STAR", "type": "STAR"}
 _VOLATILE = frozenset({"random", "uuid", "uuidv4", "uuidv7", "gen_random_uuid"})
@@ -49,7 +52,7 @@ def call(name: str, *given: Node, like: Node | None = None) -> Node:
 
 
 def strip_bound_type(node: Node) -> Node:
-    """Returns a shallow copy without the type that was found for the node."""
+    """Returns a shallow copy of the node without "bound_type", the field that caches its DuckDB type."""
     return {field: value for field, value in node.items() if field != "bound_type"}
 
 

@@ -1,8 +1,9 @@
 """Finds the types of expressions by having DuckDB bind small probe queries, without running them.
 
 In a probe query, each column is replaced by a NULL of the same type.
-Invariants: the SQL guard checks the table and function names in every probe query before DuckDB binds it. A view over
-files is bound at most once, and only if the type of one of its columns is needed.
+
+Invariants: before DuckDB binds a probe query, it is checked to name only tables and functions that the original query
+may use. A view over files is bound at most once, and only if the type of one of its columns is needed.
 """
 
 from __future__ import annotations
@@ -46,7 +47,10 @@ _NUMBERED = re.compile(r"(.*)[_:]\d+")
 
 
 class TypedTree:
-    """A validated query's syntax tree, with type lookup for its expressions. Its file views must already exist."""
+    """A validated query's syntax tree, with type lookup for its expressions.
+
+    The DuckDB views over the files that the query reads must already exist.
+    """
 
     def __init__(self, connection: duckdb.DuckDBPyConnection, checked: Checked) -> None:
         self.connection, self.values = connection, dict(checked.values)
@@ -236,9 +240,10 @@ class TypedTree:
         return self._probes[probe]
 
     def _is_allowed(self, text: str) -> bool:
-        """Returns whether the guard accepts a query that was generated to probe a type.
+        """Returns whether a probe query names only tables and functions that the original query may use.
 
-        Outside its original query, the name of a WITH query could refer to one of DuckDB's own tables.
+        A probe contains only part of the original query. A name that referred to a WITH query there could refer to one
+        of DuckDB's own tables in the probe.
         """
         try:
             self.parse_and_check(text)

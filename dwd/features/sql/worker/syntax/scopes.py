@@ -1,4 +1,7 @@
-"""Walks the expressions of a query, and knows which tables and WITH queries each of them can see."""
+"""Resolves the scopes in a query's syntax tree: which tables and WITH queries each expression can refer to.
+
+It also traces a column reference back to the expression that computes the column.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,7 @@ class Scope:
     variables: tuple[str, ...] = ()
     """The parameters of a lambda."""
     elements: Node | None = None
-    """The list over which the lambda's first parameter iterates."""
+    """For a lambda's scope, the list expression over which the lambda's first parameter iterates."""
 
     def chain(self) -> Iterator[Scope]:
         scope: Scope | None = self

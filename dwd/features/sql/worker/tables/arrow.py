@@ -1,4 +1,7 @@
-"""Turns pages (`dwd.features.sql.core.pages`) into Arrow, without a Python object for any row."""
+"""Converts the rows of a system table scan into Arrow record batches, without creating a Python object per row.
+
+The daemon sends the rows in encoded batches called pages. `dwd.features.sql.core.pages` defines their format.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ from dwd.features.sql.core.pages import BETWEEN, ITEM, NULL, split_page
 from dwd.features.sql.core.tables import INTEGER, LIST, MAP, NUMBER, TEXT, TIME, TRUTH
 
 PAGES_BEFORE_AHEAD = 4
-"""The number of pages read before prefetching starts, so that a scan that LIMIT ends early wastes no reads."""
+"""The number of pages read before prefetching starts. If LIMIT ends a scan earlier, no page is fetched in vain."""
 _TYPES: Mapping[str, pa.DataType] = {
     TEXT: pa.string(),
     INTEGER: pa.int64(),

@@ -22,7 +22,7 @@ def bind_tables(
 ) -> tuple[str, ...]:
     """Registers the query's system tables with DuckDB, and returns the lines that describe their scans in EXPLAIN.
 
-    `pages` takes an encoded scan request, and returns the scan's pages.
+    `pages` takes an encoded scan request, and returns the scanned rows as encoded batches.
     """
     lines: list[str] = []
     for table, scan in zip(checked.tables, _plan_scans(connection, checked), strict=True):

@@ -1,8 +1,11 @@
-"""Converts a SQL condition into a scan filter that keeps at least the rows for which the condition is true.
+"""Converts a SQL condition into a filter for a system table scan, so that the scan reads fewer rows.
 
-Invariant: a test is used to restrict a column only if the test is never true for NULL. An outer join replaces a
-filtered-out row with NULLs, and those fail the test just as the row would have. An unrecognized condition keeps every
-row, even under NOT.
+The filter keeps at least the rows for which the condition is true. An unrecognized condition keeps every row, even
+under NOT.
+
+Invariant: a condition restricts a column only if the condition is never true for NULL. This keeps outer joins correct.
+If the scan omits a row, an outer join produces NULLs in its place. The condition then rejects those NULLs, just as it
+would have rejected the row.
 """
 
 from __future__ import annotations
@@ -47,10 +50,10 @@ _LIKE = frozenset({"~~", "like_escape"})
 Resolve = Callable[[Node], Column | None]
 """Resolves an expression to a column that supports filter pushdown, or None."""
 Test = tuple[Column, Ranges, bool]
-"""A parsed condition on one column.
+"""A parsed condition on one column, as a tuple of three items.
 
-It holds the column, the value ranges outside which the condition is never true, and an exactness flag. The flag says
-whether the condition is true for every value in those ranges.
+The first is the column. The second is a set of ranges that contains every value for which the condition is true. The
+third is True if the condition is true for every value in those ranges.
 """
 
 

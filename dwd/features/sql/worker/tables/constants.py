@@ -26,9 +26,10 @@ _TIMES = frozenset({TEXT, TIME, "TIMESTAMP", "DATE"})
 
 
 class Constants:
-    """Evaluates constants. Each method returns None for NULL, or if the expression is not a constant of its type.
+    """Evaluates constant expressions.
 
-    Raises duckdb.Error where an expression fails.
+    Each `evaluate_*` method returns None if the expression is NULL, is not constant, or has another type than the
+    method returns. It raises duckdb.Error if evaluating the expression fails.
     """
 
     def __init__(self, connection: duckdb.DuckDBPyConnection, checked: Checked) -> None:

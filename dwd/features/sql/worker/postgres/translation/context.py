@@ -1,4 +1,7 @@
-"""Gives translation rules access to an expression's PostgreSQL type, value and source text."""
+"""Gives translation rules access to an expression's PostgreSQL type, value and source text.
+
+A translation rule is a function that rewrites one PostgreSQL expression, so that DuckDB computes the same result.
+"""
 
 from __future__ import annotations
 
@@ -56,7 +59,7 @@ class Context(TypedTree):
         self.may_have_numerics = any(_MAKES_NUMERIC.fullmatch(name) or STATISTICS.fullmatch(name) for name in names)
         """Whether the query may compute a `numeric` that DuckDB holds as a DOUBLE, such as a quotient.
 
-        If false, the kind "numeric" can be ruled out without asking DuckDB for any types.
+        If false, no expression is such a value, so DuckDB need not be asked for types to find out.
         """
         self.macros: set[str] = set()
         """The names of the macros that are defined so far."""
@@ -116,7 +119,10 @@ class Context(TypedTree):
         return isinstance(self.value(node), str)
 
     def is_null(self, node: Node) -> bool:
-        """Returns whether the expression is known to be NULL. During Describe, every parameter counts as NULL."""
+        """Returns whether the expression is known to be NULL.
+
+        While a statement is only being described, its parameters have no values yet and count as NULL.
+        """
         if node["class"] == "CAST":
             return self.is_null(node["child"])
         if function_name(node) == "||":

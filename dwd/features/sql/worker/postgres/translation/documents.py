@@ -44,9 +44,10 @@ _WITH_LENGTHS: LiteralString = r"""list_transform(regexp_extract_all($1, '"(?:[^
     WHEN prefix("#token", '"') THEN printf('"%010d', strlen("#token" ->> '$')) || "#token"[2:]
     ELSE "#token" END)"""
 _SORTED: LiteralString = r"""regexp_replace(json_normalize($1::JSON), '"\d{10}((?:[^"\\]|\\.)*")', '"\1', 'g')"""
-"""Sorts object keys as `jsonb` does, shorter keys first.
+"""SQL that sorts object keys as `jsonb` does, shorter keys first.
 
-Each string of the input is prefixed with its length for the sort. The prefixes are removed afterward.
+Each string in the input must start with its length as ten digits, which makes the keys sort by length. This SQL removes
+those digits after sorting.
 """
 _UNSIGNED_ZEROS: LiteralString = r"""
     regexp_replace($1, '("(?:[^"\\]|\\.)*")|-(0(?:\.0+)?(?:[,\]}]|$))', '\1\2', 'g')"""

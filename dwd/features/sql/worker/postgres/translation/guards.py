@@ -124,7 +124,7 @@ class _GuardInserter:
         _replace(node, fill("(SELECT 1)") | wrapper)
 
     def _may_move(self, query: Node, node: Node) -> bool:
-        """Returns whether `_copy_for_subquery` can keep the meaning of an expression."""
+        """Returns whether `_copy_for_subquery` can move an expression into a subquery without changing its meaning."""
         if node.get("class") == "WINDOW" or node.get("type") == "GROUPING_FUNCTION":
             return False
         if self._context.is_aggregate(node):
@@ -242,7 +242,7 @@ def _replace(node: Node, new: Node) -> None:
 
 
 def _find_selects(node: Node) -> Iterator[Node]:
-    """Yields the caller's SELECTs in a query, apart from those within expressions."""
+    """Yields the SELECTs in a query that the user wrote. It skips generated SELECTs and subqueries in expressions."""
     if node.get("type") == "SELECT_NODE" and "scope" in node:
         yield node
     for _, child in children(node):

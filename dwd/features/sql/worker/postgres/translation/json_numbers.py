@@ -36,11 +36,10 @@ def expand_exponent(number: Node) -> Node:
 
 
 def quote_json_numbers(document: Node, path: Node | None = None) -> Node:
-    """Returns a document's text with its numbers quoted to keep their digits.
+    """Builds an expression for a document's text in which the numbers are quoted, so that they keep their digits.
 
-    To save time, they are quoted only if the value at `path` can contain a number.
-
-    A repeated key is an error, because DuckDB takes its first value and PostgreSQL its last.
+    To save time, they are quoted only if the value at `path` can contain a number. The expression fails if an object
+    repeats a key, because DuckDB would take the first value and PostgreSQL the last.
     """
     return fill(_PROTECTED, document, path or constant("$"))
 

@@ -58,7 +58,7 @@ def translate_literal(context: Context, node: Node) -> Node | None:
 
 
 def coerce_operands(context: Context, node: Node) -> None:
-    """Parses a node's untyped string operands, in place, as the types to which they would be implicitly cast."""
+    """Parses a node's untyped string operands in place. Each gets the type that DuckDB would implicitly cast it to."""
     strings = [arg for arg in operands(node) if context.is_untyped(arg) and _DIFFERS.search(str(context.value(arg)))]
     if strings and node["class"] == "COMPARISON" and all(context.kind(arg) == "text" for arg in operands(node)):
         return

@@ -19,9 +19,9 @@ _CORRECT_SUM: LiteralString = f"""lambda "#s": CASE
         WHEN abs("#s"[1]) * 1000 < "#s"[2] THEN 14 ELSE 20 END - {_MAGNITUDE}) END"""
 """A SQL lambda that removes rounding error from a sum, given the sum and the magnitude of its terms.
 
-When terms nearly cancel, their rounding errors reach the first 14 digits: 1.0005 - 1 is 0.00049999999999994. The lambda
-rounds such a sum to a shorter decimal that lies within those errors. If there is no such decimal, it drops the digits
-beyond the precision of the terms.
+Results are shown with 14 significant digits. When terms nearly cancel, their rounding errors appear within those
+digits: 1.0005 - 1 is 0.00049999999999994. The lambda rounds such a sum to a shorter decimal, if the difference is no
+larger than the rounding errors. If there is no such decimal, it drops the digits beyond the precision of the terms.
 """
 _DEFINITIONS: Mapping[str, LiteralString] = {
     # Rounds to 14 significant digits, but keeps the whole digits below 9e15. round() is exact only up to 22 decimals.

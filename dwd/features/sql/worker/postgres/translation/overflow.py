@@ -18,7 +18,7 @@ _CHECKED: LiteralString = "CASE WHEN $1 THEN '#range: a float is out of range'::
 
 
 def add_overflow_checks(query: Node) -> Node:
-    """Returns the query with a check of the nodes that rules have marked with "may_overflow"."""
+    """Returns the query with an overflow check around each expression that is marked with "may_overflow"."""
     if not any(part.get("may_overflow") for part in walk_nodes(query)):
         return query
     keys = {_outline(key) for part in walk_nodes(query) for key in group_keys(part)}
@@ -80,5 +80,5 @@ def _find_factors(node: Node, terms: list[Node]) -> list[Node]:
 
 
 def _outline(node: Node) -> tuple[str, ...]:
-    """Returns a fingerprint that is the same for equal expressions."""
+    """Returns the names of the operations in an expression that may overflow. Equal expressions give equal results."""
     return tuple(function_name(part) for part in walk_nodes(node) if part.get("may_overflow"))

@@ -44,7 +44,10 @@ REPETITIONS_MAX = 9
 
 
 def _translate_like(context: Context, subject: Node, pattern: Node) -> Node | None:
-    """Makes backslash the LIKE escape. If the pattern cannot contain one, DuckDB's optimized operator is kept."""
+    """Translates LIKE so that a backslash is the escape character, as in PostgreSQL.
+
+    If the pattern cannot contain a backslash, it returns None, which keeps DuckDB's faster operator.
+    """
     name, text = function_name(context.node), context.constant_text(pattern)
     if not any(_may_give_backslash(context, part) for part in walk_nodes(pattern)):
         return None
@@ -100,8 +103,11 @@ def _prepare_extract(
     """Returns the subject, pattern and options for a function whose result depends on where a match ends.
 
     PostgreSQL takes the longest match, or the shortest if the first quantifier is non-greedy. RE2 takes the first match
-    that it finds. The two agree on each variant of the pattern that `_expand` returns. The returned subject therefore
-    tries all variants, and fails the query if one finds a match that PostgreSQL would prefer.
+    that it finds, which may be a different one.
+
+    To detect that, `_expand` splits the pattern into simple variants, on each of which both engines agree. The returned
+    subject is an expression that tries all variants. It fails the query if a variant finds a match that PostgreSQL
+    would prefer to RE2's.
     """
     subject, pattern, flags = _convert_operands(context, subject, written, flags)
     text, letters = context.constant_text(pattern) or "", (context.constant_text(flags) or "").replace("g", "")

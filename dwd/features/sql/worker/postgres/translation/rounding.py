@@ -172,7 +172,8 @@ def _round_groups(context: Context, query: Node, sorted_by: list[Node]) -> None:
 def _round_untraced_sources(context: Context, query: Node) -> None:
     """Rounds all columns of each subquery in FROM whose columns cannot be traced to their uses.
 
-    This applies if the subquery is read as a whole row, through PIVOT, or through a renamed or modified star.
+    This applies if the subquery is read as a whole row or through PIVOT. It also applies if its columns pass through a
+    `*` that renames or modifies them.
     """
     scope = context.scopes.get_scope(query)
     has_modified_star = any(has_star(item) and not is_plain_star(item) for item in query["select_list"])

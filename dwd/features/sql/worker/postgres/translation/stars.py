@@ -1,6 +1,7 @@
-"""Expands `*` where PostgreSQL's columns differ from DuckDB's: USING keys come first, and names may repeat.
+"""Expands `*` into a column list where PostgreSQL and DuckDB would select different columns.
 
-It also expands `*` if a column is a quotient or an average, so that the column can be rounded.
+In PostgreSQL, the keys of a USING join come first, and column names may repeat. A `*` is also expanded if one of its
+columns is a quotient or an average. That column can then be rounded to hide DuckDB's floating-point error.
 """
 
 from __future__ import annotations
@@ -59,7 +60,7 @@ def _merges_keys(source: Node) -> bool:
 def _may_repeat_names(context: Context, result: Node) -> bool:
     """Returns whether a subquery may have duplicate column names.
 
-    Only the syntax is checked, so that most queries need no binding.
+    Only the syntax is checked, so that for most queries DuckDB need not be asked to resolve the columns.
     """
     for node, _ in context.scopes.order:
         if (names := node.get("postgres_names")) and node["scope"] != result["scope"]:

@@ -1,4 +1,4 @@
-"""Translates the functions on strings and byte strings."""
+"""Translates PostgreSQL's functions on strings and byte strings into DuckDB expressions with the same results."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Writes values as PostgreSQL's output functions do, for casts to text and for functions that take any type."""
+"""Builds DuckDB expressions that format values as text exactly as PostgreSQL does.
+
+They are used for casts to text, and for functions such as concat() that accept any type.
+"""
 
 from __future__ import annotations
 

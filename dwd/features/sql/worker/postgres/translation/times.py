@@ -1,4 +1,4 @@
-"""Translates the functions on dates, times and time zones."""
+"""Translates PostgreSQL's date, time and time zone functions into DuckDB expressions with the same results."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Rewrites a validated query so that DuckDB gives the results that PostgreSQL would.
 
-It applies the translation rules to the syntax tree, and renders the tree as SQL. The guard then checks the tables and
-functions in that SQL again.
+It applies the translation rules to the syntax tree, and renders the tree as SQL. That SQL is then validated again, to
+ensure that it names only tables and functions that the query may use.
 
 Invariant: a parameter's value, and every value derived from it, stays a parameter and never becomes SQL text.
 """
@@ -111,7 +111,7 @@ def _apply_rules(context: Context, checked: Checked, position: Position) -> Cont
 
 
 def _translate(context: Context, node: Node) -> None:
-    """Translates a node in place, because scopes refer to it."""
+    """Translates a node in place. It must stay the same object, because `context.scopes` holds references to it."""
     new = None
     if "column_names" in node and "scope" in node:
         context.scopes.record_source_scope(node, lambda scope: table_of(context, scope, node))
@@ -218,4 +218,4 @@ _BY_NODE: Mapping[str, Callable[[Context, Node], Node | None]] = {
     **dict.fromkeys(("COMPARISON", "BETWEEN", "COMPARE_IN", "COMPARE_NOT_IN"), translate_comparison),
     **dict.fromkeys(("OPERATOR_IS_NULL", "OPERATOR_IS_NOT_NULL"), translate_null_test),
 }
-"""The rules by the class or the type of a node."""
+"""The translation rule for each kind of syntax tree node, keyed by the node's "class" or "type" field."""
