@@ -1,4 +1,7 @@
-"""Reads and applies SLOs in a configuration file. The customer tier's default objectives are not listed."""
+"""Reads and applies the SLOs of a cluster configuration file.
+
+Only objectives that an operator has applied are listed. The default objectives of the cluster's service tier are not.
+"""
 
 from __future__ import annotations
 

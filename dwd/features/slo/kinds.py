@@ -1,4 +1,4 @@
-"""Declares what SLOs store in the control group."""
+"""Declares the records and tables that the SLO feature stores in the control Raft group."""
 
 from __future__ import annotations
 

@@ -38,7 +38,10 @@ _KIND = "slo.report"
 
 
 class MonthlyReports:
-    """Reads and builds monthly reports. It is stateless, and reads the local control replica through `SloReader`."""
+    """Reads and builds monthly reports.
+
+    It is stateless. It reads this node's replica of the control Raft group through `SloReader`.
+    """
 
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._meta = meta
@@ -87,11 +90,12 @@ class MonthlyReports:
 
 
 class ReportWorker:
-    """The worker "slo.report", which stores each month's report and passes it to `send`. Only the control group leader
-    does this.
+    """The worker "slo.report", which stores each month's report and passes it to `send`.
 
-    A report is stored first, then sent, and then marked as sent. It can therefore be sent twice, so `send` must ignore
-    an edition that it has already received.
+    It works only on the leader of the control group.
+
+    A report is stored first, then sent, and then marked as sent. After a crash, it can therefore be sent twice. `send`
+    must ignore a report whose month and `edition` number it has already received.
     """
 
     name = "slo.report"

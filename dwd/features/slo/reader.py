@@ -1,6 +1,6 @@
-"""Reads error budgets from this node's replica of the control group.
+"""Reads error budgets from this node's replica of the control Raft group.
 
-A read needs no quorum and wakes no other node, so it also works during an outage.
+A read needs no quorum and contacts no other node, so it also works during an outage.
 """
 
 from __future__ import annotations
@@ -129,9 +129,10 @@ class SloReader:
         return await self._meta.read_nearby(CONTROL_GROUP, query, deadline=self._clock.monotonic() + CALL_SECONDS)
 
     def _now_in(self, period: Period) -> int:
-        """Returns the current time, but for the rolling 30 days at most the period's last second.
+        """Returns the current time. For the rolling 30-day period, the result is capped at the period's last second.
 
-        The rolling period thus counts as still open, even if a quarter hour has ended since it was created.
+        That period ends at the next quarter hour, which may pass while the period is in use. The cap keeps it from
+        being treated as a finished period.
         """
         return min(self.now, period.end - 1) if period.name == ROLLING else self.now
 

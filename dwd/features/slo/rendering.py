@@ -1,4 +1,4 @@
-"""Formats a monthly report as a file, or as a message for the alert channels."""
+"""Formats a monthly SLO report as a file, or as a message for the alert channels."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Samples the time-based indicators from local memory: exposure (reduced redundancy) and replication lag."""
+"""Samples the SLO indicators that are measured in time, using only this node's memory.
+
+They are replication lag and exposure, which is the time during which data has reduced redundancy.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ from dwd.meta.local import Consensus
 from dwd.regions.replication.lag_watch import LagWatch
 
 LEADERLESS_SECONDS = 10.0
-"""How long the control group must be without a leader before its quorum counts as lost.
+"""How long the control Raft group must be without a leader before its quorum counts as lost.
 
 No election takes this long while a majority of the voters is up.
 """
@@ -89,8 +92,8 @@ class Samplers:
     def _late_seconds(self, now: float, degraded: int) -> int:
         """Returns by how many seconds to backdate newly found degraded blocks.
 
-        This is how long a shard's first block count took, if that count has added degraded blocks since the last tick.
-        Otherwise it is 0.
+        A new shard leader learns of degraded blocks only when it has counted the shard's blocks. If such a first count
+        has just added degraded blocks, the result is how long that count took. Otherwise it is 0.
         """
         before = self._uncounted_since
         self._uncounted_since = {group: before.get(group, now) for group in self._uncounted()}

@@ -1,4 +1,4 @@
-"""Stores a node's batches of SLO counts on disk until the control group has them.
+"""Stores a node's batches of SLO counts on disk until the control Raft group has them.
 
     slo/STREAM.SEQUENCE   one batch as JSON; the file of the batch that is still being filled is replaced as it grows
 
@@ -89,7 +89,10 @@ class Spool:
         _ = await asyncio.to_thread(self._write, self._build_batch(cells))
 
     async def seal(self, cells: tuple[TallyCell, ...]) -> None:
-        """Closes the current batch with these cells and queues it for sending. If cancelled, the batch stays open."""
+        """Closes the current batch with the counts in `cells`, and queues it for sending.
+
+        If the call is canceled, the batch stays open.
+        """
         self._sealed.append(sealed := await asyncio.to_thread(self._write, self._build_batch(cells)))
         self._sequence += 1
         self._bytes += len(sealed.content)

@@ -1,6 +1,7 @@
 """Periodically recomputes the error budgets.
 
-The control group leader exports them as gauges. Every node uses them to decide whether to pause rebalancing.
+The leader of the control Raft group exports them as gauges. Every node uses them to decide whether to pause
+rebalancing.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
-"""Defines the doctor check that reports gaps in the sandbox of each node's most recent SQL worker.
+"""Defines the `dwctl doctor` check that reports gaps in the sandbox of each node's most recent SQL worker process.
 
 Several sandbox protections cover the same risk, and some are never available under the systemd unit `dwd.service`. A
-risk is therefore reported only if all protections against it are missing. This module imports no other part of the SQL
-feature.
+risk is therefore reported only if all protections against it are missing.
+
+This module imports no other part of the SQL feature.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Declares the kinds of records that SQL stores in the control group: views and daily usage."""
+"""Declares the kinds of records that the SQL feature stores in the control Raft group: views and daily usage."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Defines the extension point through which other features add system tables."""
+"""Defines the extension point through which other features add SQL system tables."""
 
 from __future__ import annotations
 

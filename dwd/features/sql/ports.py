@@ -1,4 +1,7 @@
-"""Defines the interfaces between the layers that run a query: the APIs, the service, the engine and the data."""
+"""Defines the interfaces between the layers that run a SQL query.
+
+The layers are the client APIs, the query service, the engine that runs worker processes, and the data sources.
+"""
 
 from __future__ import annotations
 
@@ -33,19 +36,20 @@ class Requester:
     caller: Caller
     """The sender's identity for the object API."""
     role: Role | None
-    """The role of an operator or of an operator's token. It is None for a user."""
+    """The admin API role, if the sender is an operator or an operator's token. It is None for an S3 user."""
     confirm: Callable[[], Awaitable[None]]
     """Raises Unauthenticated once the sender's key, token or certificate is no longer valid."""
     scopes: tuple[TokenScope, ...] = ()
     """The scopes that restrict a user's token. Empty means unrestricted."""
     accesses: dict[tuple[str, ...], Callable[[], Awaitable[object]]] | None = None
-    """A callback for each access that the query made, which checks that the access is still allowed.
+    """Maps each access that the query made to a callback that checks whether the access is still allowed.
 
-    Only an API that stores results for later fetching collects them. Otherwise this is None.
+    The callbacks are collected only by an API that stores results for the client to fetch later. Otherwise this is
+    None.
     """
 
     def register_access(self, name: tuple[str, ...], judge: Callable[[], Awaitable[object]]) -> None:
-        """Stores the callback `judge` that reauthorizes an access, if `accesses` is being collected."""
+        """Stores the callback `judge`, which authorizes the access `name` again. Does nothing if `accesses` is None."""
         if self.accesses is not None:
             self.accesses[name] = judge
 

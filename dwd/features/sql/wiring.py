@@ -1,4 +1,4 @@
-"""Builds this node's query service at first use. It starts no process before the first query."""
+"""Builds this node's SQL query service at first use. No worker process starts before the first query."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ from dwd.runtime.resources import count_spare_bytes
 from dwd.runtime.tasks import Tasks
 
 LAST_SAVE_SECONDS = 1.0
-"""How long a stopping node waits to save its usage in the control group."""
+"""How long a stopping node waits to save its SQL usage counters in the control Raft group."""
 _log = structlog.get_logger("dwd.sql")
 
 

@@ -1,4 +1,4 @@
-"""Accumulates one node's SLO counts by minute, until they are sent to the control group as one batch."""
+"""Accumulates one node's SLO counts by minute, until they are sent to the control Raft group as one batch."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class Batch:
     def __init__(self) -> None:
         self._cells: dict[tuple[str, int, bool], _Cell] = {}
         self.telling = False
-        """True if the batch has request counts or bad seconds, and not only good time."""
+        """True if the batch has request counts or bad seconds. False if it has only seconds that met objectives."""
 
     def __len__(self) -> int:
         return len(self._cells)

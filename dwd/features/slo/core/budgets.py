@@ -1,8 +1,11 @@
 """Computes error budgets and burn rates from counts of total and bad events.
 
 A budget is measured in time: it is the fraction of the period that may be bad. For requests, the time consumed is the
-failure rate multiplied by the time over which requests were counted. A new cluster has few requests, so one failure
-gives a high failure rate. That rate covers only a short time, so it does not use up a 30-day budget.
+failure rate multiplied by the time over which requests were counted.
+
+This keeps one early failure from using up a 30-day budget. A new cluster has few requests, so its failure rate can be
+high, but that rate is multiplied by only a short time.
+
 Source: The Site Reliability Workbook, chapter 5, "Multiwindow, multi-burn-rate alerts".
 """
 
@@ -49,7 +52,11 @@ class State(StrEnum):
 
 @frozen
 class BudgetStatus:
-    """The status of one objective in a period. None, or a missing window, means that there is no data."""
+    """The status of one objective in a period.
+
+    A `budget_left` of None means that the period has no data. `burn` maps each window to its burn rate, and omits
+    windows without data.
+    """
 
     objective: Objective
     counts: TallySum
@@ -107,7 +114,7 @@ def describe_below_target(standings: Iterable[BudgetStatus]) -> str:
 
 
 def describe_unmeasured(standings: Iterable[BudgetStatus]) -> str:
-    """Describes how much time has no data, or returns "" if a restart could explain the gap."""
+    """Describes how much time has no data. Returns "" if the gap is so short that a restart could explain it."""
     seconds = max((status.unmeasured_seconds for status in standings), default=0)
     why = "All nodes were down, or their counts were lost. The figures do not include any outage during that time."
     return f"No data for {format_duration(seconds)} of this period. {why}" if seconds > 2 * MINUTE else ""

@@ -1,7 +1,8 @@
 """Decides whether an upgrade or a failure drill consumes error budget so fast that it must stop.
 
-It must stop if the error rate exceeds two limits: the threshold of the fast-burn alert, and WORSE times the error rate
-from before it began.
+The upgrade or drill must stop if the error rate exceeds both of these limits:
+* the threshold of the fast-burn alert;
+* the error rate from before it began, multiplied by the constant `WORSE`.
 """
 
 from __future__ import annotations

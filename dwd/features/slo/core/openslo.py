@@ -1,8 +1,9 @@
-"""Reads objectives from OpenSLO documents.
+"""Reads service level objectives from OpenSLO documents.
 
-It walks the parser's nodes along known paths and builds no objects from them, so tags and aliases can do no harm.
+The module reads only known paths in the YAML parser's node tree, and never lets the parser construct objects. YAML tags
+and aliases therefore can do no harm.
 
-Source: OpenSLO v1, the object SLO with an inline indicator.
+Source: OpenSLO v1, the `SLO` object with an inline indicator.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""The periods over which budgets are kept: the last 30 days, and calendar months. All times are Unix seconds."""
+"""Defines the periods that an error budget covers: the last 30 days, or a calendar month.
+
+All times are Unix seconds.
+"""
 
 from __future__ import annotations
 

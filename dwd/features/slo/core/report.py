@@ -14,9 +14,9 @@ IN_BUDGET = "in budget"
 
 @frozen
 class Report:
-    """A monthly SLO report, generated at `made` in Unix seconds.
+    """A monthly SLO report. `made` is the time at which it was generated, in Unix seconds.
 
-    `edition` is 0 until the report is stored, and rises when late counts change it.
+    `edition` is 0 until the report is stored. It increases when counts that arrive late change the report.
     """
 
     cluster: str

@@ -13,7 +13,7 @@ from dwd.net.pki.peers import Peer
 def operator_requester(context: FeatureContext, peer: Peer) -> Requester:
     """Returns the requester for an operator's query. Raises PermissionDenied if the peer is not an operator.
 
-    The handler must call this before its first yield.
+    A streaming gRPC handler must call this before its first yield, while the current request is still available.
     """
     role = context.role_of(peer)
 

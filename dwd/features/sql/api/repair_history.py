@@ -21,8 +21,8 @@ from dwd.pb.admin.v1 import heal_pb2_grpc
 async def repair_rows(context: FeatureContext, scan: Scan) -> AsyncGenerator[Iterable[Row], None]:
     """Yields each node's repairs in pages.
 
-    Raises Unavailable if a node that matches the filter does not respond, or returns a page that does not advance to
-    older repairs.
+    Raises Unavailable if a node that matches the filter does not respond. It also raises if a node keeps returning the
+    same page, as earlier releases do.
     """
     (since, until), nodes = scan.period(), scan.ranges("node")
     state = scan.only("state") if scan.only("state") in {known.value for known in RepairState} else ""

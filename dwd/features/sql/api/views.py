@@ -1,4 +1,4 @@
-"""The SqlViews service: creates, lists, shows and drops the views of files."""
+"""Implements the SqlViews gRPC service, which manages SQL views. A view is a named pattern of files in a bucket."""
 
 from __future__ import annotations
 

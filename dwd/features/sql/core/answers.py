@@ -36,7 +36,7 @@ class Batch:
 
 @frozen
 class Progress:
-    """How far the query has come. It is sent a few times a second."""
+    """A progress report for a running query. It is sent a few times a second."""
 
     fraction: float | None
     """The completed fraction of the query, from 0 to 1, or None if the engine cannot estimate it."""

@@ -59,10 +59,10 @@ class Catalogue:
 
 @frozen
 class File:
-    """One version of an object that a query may read. It stays the same until the query ends."""
+    """One version of an object that a query may read. The query uses this same version until it ends."""
 
     path: str
-    """"BUCKET/KEY"."""
+    """The object's location, as "BUCKET/KEY"."""
     size: int
     modified_unix_ms: int
     table: str = field(default="", compare=False)

@@ -37,9 +37,10 @@ def find_codec(name: str) -> str | None:
 
 
 def decode_to_utf8(chunks: Iterator[bytes], path: str, encoding: str, *, lenient: bool) -> Iterator[bytes]:
-    """Yields the text without its byte order mark. Raises sql.invalid_file.
+    """Yields the text as UTF-8, without its byte order mark. Raises sql.invalid_file.
 
-    DuckDB validates UTF-8 itself. So only a UTF-8 file's first chunk is checked here, and none with `lenient`.
+    For a file that is already UTF-8, only the first chunk is validated here, because DuckDB validates UTF-8 itself.
+    With `lenient`, that chunk is not validated either.
     """
     first = next(chunks, b"")
     mark = next(filter(first.startswith, _MARKS), b"")

@@ -35,7 +35,7 @@ INTERNAL_STATE = "XX000"
 
 
 class Failure(Enum):
-    """The ways in which a query fails. The code of each is "sql." and its name in lower case."""
+    """The ways in which a query can fail. Each member's error code is "sql." followed by its name in lowercase."""
 
     EMPTY = ("42601", InvalidArgument, "send one query, such as: select 1")
     SYNTAX = ("42601", InvalidArgument, "use DuckDB's SELECT syntax; see `dwctl help sql.md`")
@@ -178,9 +178,9 @@ def position(error: DwError) -> int:
 
 
 def stale_table_error(table: str, verb: str) -> Unavailable:
-    """Returns the error for a table that may lack its newest rows.
+    """Returns the error for a table that may lack its newest rows, because its Raft group has no quorum.
 
-    The query must fail, because a result cannot carry a warning.
+    The query must fail, because a result cannot carry a warning. `verb` is the command that the hint suggests.
     """
     message = f"table {table} may be missing its newest rows because its group has no quorum"
     return Unavailable("sql.stale_table", message, hint=f"run `{verb}` to see this node's data and its age")

@@ -1,8 +1,8 @@
-"""Defines the protocol between the daemon and its query workers.
+"""Defines the protocol between the daemon and its SQL query worker processes.
 
 A worker receives its task and returns its result on its control socket (`line`). It also has several data sockets
-(`lanes`). On each of them it sends one request for file or table data, and waits for the reply. All sockets carry
-frames:
+(`lanes`). On each data socket, it sends one request for file or table data at a time, and waits for the reply. All
+sockets carry frames:
 
     | kind: 1 byte | number: 4 bytes | length: 4 bytes | payload |
 
@@ -94,7 +94,7 @@ class Protection(StrEnum):
 
 @frozen
 class Ready:
-    """A worker's first message. It precedes any caller input, so the daemon can trust it."""
+    """A worker's first message. The worker sends it before it receives any user input, so the daemon can trust it."""
 
     process: int
     protections: frozenset[Protection]

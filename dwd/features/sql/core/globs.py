@@ -50,7 +50,9 @@ class Glob:
     deep: bool = False
     """Whether matching keys may contain a slash after the prefix."""
     named: Pattern | None = None
-    """Matches the hidden names that the pattern explicitly requests."""
+    """Matches the hidden names, such as `_temporary`, that the pattern explicitly requests. Those names are not
+    skipped.
+    """
 
     def matches(self, key: str) -> bool:
         """Returns whether a key that starts with the prefix matches. Folder markers never do."""

@@ -1,12 +1,14 @@
-"""Encodes rows of system tables as columnar pages for query workers. Columns are stored as text, which SQLite and Arrow
-can process in C. FD, FE and FF below are single bytes, in hexadecimal.
+"""Encodes rows of system tables as columnar pages for query workers.
+
+Columns are stored as text, which SQLite and Arrow can process in C. FD, FE and FF below are single bytes, in
+hexadecimal. They can serve as separators because UTF-8 never contains them.
 
     page:    u32 rows | for each column: u32 length | cells, separated by FF        numbers are big-endian
     cell:    FE for NULL; else the value as UTF-8
     values:  a time is its Unix milliseconds; a boolean is 0 or 1; a list has FD before each item;
-             a map is the list of its keys and values in turn
+             a map is a list of alternating keys and values
 
-A column with a single cell has that value in every row. UTF-8 never holds the bytes FD, FE and FF.
+A column with a single cell has that value in every row.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Defines a worker's request to scan a system table, which is sent as JSON.
+"""Defines the request with which a SQL worker process asks the daemon to scan a system table. It is sent as JSON.
 
 Invariant: a filter only narrows the scan, and nothing in a request grants access. A scan may return rows that its
-filter excludes, because DuckDB applies the whole condition again.
+filter excludes. That is harmless, because DuckDB applies the whole WHERE condition again.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ from dwd.features.sql.core.ranges import ALL, Range, Ranges, decode_time_bound, 
 
 CASES_MAX = 16
 RANGES_MAX = 512
-"""A filter has at most this many ranges, in all its cases and columns together."""
+"""The most ranges in a scan's filter, summed over all its alternatives (`Case`) and columns."""
 NAMED_MAX = 256
 BUCKET_CHARACTERS_MAX = 63
 VALUE_BYTES_MAX = KEY_BYTES_MAX + 1
 
 Case: TypeAlias = Mapping[str, Ranges]
-"""Matches the rows in which every listed column is within its ranges."""
+"""One alternative of a scan's filter. It matches the rows in which every listed column is within its ranges."""
 Filter: TypeAlias = tuple[Case, ...]
 """Matches the rows that match any of its cases."""
 EVERY_ROW: Filter = ({},)

@@ -1,6 +1,7 @@
-"""Recognizes Delta Lake, Iceberg and Hudi tables by the keys of their logs.
+"""Recognizes Delta Lake, Iceberg and Hudi tables by the keys of their transaction logs.
 
-Such a table keeps the files of deleted and updated rows until it is cleaned up. Only its log says which are current.
+Such a table keeps the files of deleted and updated rows until it is cleaned up. Only its log says which files are
+current, so reading all of its files can return outdated rows.
 """
 
 from __future__ import annotations
