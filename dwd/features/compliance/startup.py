@@ -1,6 +1,7 @@
-"""Installs the request checks at startup, and loads the rest of the compliance feature on demand.
+"""Installs the compliance checks on requests at startup, and loads the rest of the feature on demand.
 
-Invariant: while a framework is enabled, requests and jobs wait until the enforcer is loaded.
+Invariant: while a compliance framework such as SOC 2 is enabled, requests and jobs wait until the code that enforces it
+is loaded.
 """
 
 from __future__ import annotations
@@ -116,6 +117,9 @@ def _count_unreviewed(context: FeatureContext) -> Reading:
 
 
 def _should_report_counts(context: FeatureContext) -> bool:
-    """Returns whether this node reports the counts. Only the leader does, and not while compliance is loading."""
+    """Returns whether this node exports the gauges of violations and of unreviewed emergency access.
+
+    Only the leader of the control Raft group exports them, and not while it is still loading the compliance feature.
+    """
     leads = context.meta.leads(CONTROL_GROUP) and context.meta.view.topology_or_none() is not None
     return leads and (_get_if_loaded(context) is not None or not is_in_use(context))

@@ -16,7 +16,7 @@ _has_state = has_records("compliance.baseline", "compliance.drift", "compliance.
 
 
 def is_in_use(context: FeatureContext) -> bool:
-    """Returns whether a framework is enabled, or records from an earlier one must still be monitored or closed."""
+    """Returns whether a compliance framework is enabled, or a disabled one left records that still need attention."""
     return bool(get_enabled_frameworks(context.meta.view).scopes) or _has_state(context)
 
 

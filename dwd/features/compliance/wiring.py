@@ -1,4 +1,7 @@
-"""Builds the enforcer, the checks and their workers. `startup` loads this module once compliance is in use."""
+"""Builds the components that enforce and check compliance frameworks, and their background workers.
+
+The `startup` module imports this module only once compliance is in use.
+"""
 
 from __future__ import annotations
 
@@ -99,7 +102,10 @@ async def wait_for_s3_address(context: FeatureContext) -> str:
 
 
 def _read_fingerprint(chain: Path) -> bytes:
-    """Returns the SHA-256 of the first certificate. The self-test client pins it and ignores its names."""
+    """Returns the SHA-256 of the first certificate in a PEM file.
+
+    The self-test client recognizes the server by this fingerprint, and does not check the certificate's host names.
+    """
     text = read_keys(chain).decode()
     begin = text.index(ssl.PEM_HEADER)
     first = text[begin : text.index(ssl.PEM_FOOTER, begin)] + ssl.PEM_FOOTER

@@ -61,7 +61,9 @@ class Change:
 class _Stored:
     """A classification together with where it is stored.
 
-    For an existing bucket, `row` and `document` are set. Otherwise it is a control group record with this `revision`.
+    For an existing bucket, `row` is the bucket's metadata and `document` is the encoded classification. The rules of a
+    deleted bucket and the cluster-wide rules are records in the control Raft group. For those, `revision` is the
+    record's revision.
     """
 
     value: Classification
@@ -81,7 +83,10 @@ class Classifier:
         self._records = Records(RECORD_KIND, Classification, meta=context.meta, clock=context.clock)
 
     async def read_classifications(self, bucket: str = "") -> dict[str, Classification]:
-        """Returns the classification of that bucket, or of all that have one. Deleted buckets are among them."""
+        """Returns the classifications by bucket name: of `bucket` alone, or of all buckets if `bucket` is empty.
+
+        Deleted buckets that still have a classification are included.
+        """
         if bucket == ALL_BUCKETS:
             raise NotFound("objects.no_such_bucket", f"bucket {bucket} not found", hint="specify an existing bucket")
         if bucket:
@@ -93,7 +98,10 @@ class Classifier:
         return (deleted if self._has_records() else {}) | dict(await run_in_steps(collect(existing, 16)))
 
     async def read_cluster_rules(self) -> Classification:
-        """Returns the cluster-wide retentions and holds. A bucket inherits those of each data class that it gains."""
+        """Returns the cluster-wide retentions and legal holds.
+
+        When a bucket gains a data class, it inherits the cluster-wide rules for that class.
+        """
         return changes.merge_cluster_rules(
             (await self._read_stored(ALL_BUCKETS)).value, (await self.read_classifications()).values()
         )
@@ -140,7 +148,11 @@ class Classifier:
         return await self._change(held, lambda old: changes.without_hold(old, name), everywhere=True)
 
     async def _find_buckets(self, data_class: DataClass, bucket: str) -> list[str]:
-        """Returns the buckets with the class. Raises NotFound if none, unless a cluster-wide retention applies."""
+        """Returns the buckets that have the data class. If `bucket` is given, only that bucket is considered.
+
+        Raises NotFound if there are none. As an exception, a search of all buckets may return an empty list if the
+        class has a cluster-wide retention.
+        """
         buckets = [
             name
             for name, rules in (await self.read_classifications(bucket)).items()

@@ -53,7 +53,10 @@ class LibraryFacts:
 
 
 class KeyAges:
-    """Computes key ages from this node's control state. `certificate` returns the node certificate's validity."""
+    """Computes key ages from this node's copy of the cluster-wide state.
+
+    `certificate` returns the validity period of the node's certificate.
+    """
 
     def __init__(self, meta: MetaClient, clock: Clock, certificate: Callable[[], Life]) -> None:
         self._meta, self._clock, self._certificate = meta, clock, certificate

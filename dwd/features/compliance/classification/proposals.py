@@ -1,4 +1,7 @@
-"""Stores the detectors' proposed classes until an operator decides. Proposals never hold the matched text."""
+"""Stores proposals to give objects a data class, until an operator accepts or dismisses them.
+
+A proposal is made when a detector finds sensitive data in a written object. It never contains the matched text.
+"""
 
 from __future__ import annotations
 
@@ -62,7 +65,7 @@ class Proposals:
         self._records = Records(KIND, Proposal, meta=meta, clock=clock)
 
     async def add_if_new(self, proposal: Proposal) -> None:
-        """Stores a proposal, unless this node's control state shows that it exists or that there are too many."""
+        """Stores a proposal, unless this node already knows of it or of KEPT_MAX proposals."""
         known = self._view.records(f"{KIND}/")
         if len(known) < KEPT_MAX and f"{KIND}/{proposal.name}" not in {row.path for row in known}:
             try:

@@ -118,7 +118,10 @@ class WriteScreen:
         return body
 
     async def admit_edges(self, bucket: str, edges: AsyncIterator[bytes | None]) -> None:
-        """Rejects card numbers that span the boundaries between parts. An item of None marks a gap in the data."""
+        """Rejects card numbers that span two parts of a multipart upload.
+
+        `edges` yields the bytes around the part boundaries. An item of None marks a gap in the data.
+        """
         scanner = CardScanner(self._rules_of(bucket).allowed)
         async for edge in edges:
             if edge is None:

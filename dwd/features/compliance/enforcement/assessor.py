@@ -59,7 +59,7 @@ _log = structlog.get_logger("dwd.compliance")
 
 
 class Assessor:
-    """Assesses one scope at a time on any node. The control group orders the results of different nodes."""
+    """Assesses one scope at a time. Any node may do so, because the control Raft group serializes the saved results."""
 
     def __init__(self, checks: Mapping[CheckId, Check], *, meta: MetaClient, clock: Clock, audit: AuditLog) -> None:
         self._checks, self._meta, self._clock, self._audit = checks, meta, clock, audit

@@ -1,4 +1,6 @@
-"""Stores the status and the history of each compliance check in the control group, in these records:
+"""Stores the status and the history of each compliance check in the control Raft group.
+
+Records are kept per scope, which is one framework on one bucket or on the whole cluster:
 
     compliance.sheet/FRAMEWORK/BUCKET/           the current `ScopeStatus`; BUCKET is * for the cluster
     compliance.history/FRAMEWORK/BUCKET/TIME     the states of the checks from that time on
@@ -72,7 +74,10 @@ class CheckStore:
     async def write(
         self, scope: Scope, old: Kept[ScopeStatus] | None, new: ScopeStatus | None, *events: RecordEvent
     ) -> None:
-        """Replaces the status; None closes the scope. Raises Conflict meta.record_changed after a concurrent write."""
+        """Replaces the scope's status and extends its history. If `new` is None, the status is removed.
+
+        Raises Conflict meta.record_changed if the stored status is no longer `old`.
+        """
         folder, now = scope_record_prefix(scope), new.looked_ms if new else self._clock.unix_ms()
         entries = build_history_entries(old.value if old else None, new, now)
         records = (
@@ -137,7 +142,7 @@ class CheckStore:
         return [status for prefix in _prefixes(scope) for status in await self.statuses(prefix)]
 
     async def timelines(self, scope: Scope, from_ms: int, to_ms: int) -> Mapping[str, Sequence[Entry]]:
-        """Returns the entries that apply in the period, by the folder of their scope."""
+        """Returns the history entries that apply between `from_ms` and `to_ms`, keyed by `scope_record_prefix`."""
         timelines: dict[str, list[Entry]] = defaultdict(list)
         counts, oldest = Counter[str](), dict[str, int]()
         for prefix in _prefixes(scope):

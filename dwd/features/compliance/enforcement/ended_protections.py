@@ -1,8 +1,8 @@
 """Writes an audit record whenever a data protection, such as a legal hold or a retention, ends.
 
-This includes protections that another region ended. The transaction that ends a protection also adds a cluster event to
-the control group, and this worker copies those events to the audit log. It advances its cursor only after the audit log
-has the record, so a crash may repeat a record but loses none.
+This includes protections that another region ended. The transaction that ends a protection also adds an event to the
+cluster's event log, which the control Raft group stores. This worker copies those events to the audit log. It advances
+its cursor only after the audit log has the record, so a crash may repeat a record but loses none.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class Audited:
 class EndedProtections:
     """A worker on the control group's leader that writes an audit record whenever a protection ends.
 
-    It makes no remote call until then.
+    While no protection ends, it reads only local state and makes no remote calls.
     """
 
     name = "compliance.ends"

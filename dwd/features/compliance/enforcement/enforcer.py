@@ -1,10 +1,10 @@
 """Rejects requests that the enabled compliance frameworks forbid. Every API runs this check after authentication.
 
 Invariants:
-* decisions use this node's cached state. The control group is consulted only before a refusal that stale state may have
-  caused;
-* an operator's call that touches no object needs no access grant, and its token need not be assigned to a person. These
-  rules therefore cannot lock operators out of administering the cluster.
+* decisions use this node's cached copy of the cluster state. The control Raft group is asked only if a stale copy could
+  cause a wrong refusal;
+* an operator's call that touches no object needs no access grant, and its token need not be assigned to a person. The
+  compliance rules therefore cannot lock operators out of administering the cluster.
 """
 
 from __future__ import annotations
@@ -85,7 +85,7 @@ class Enforcer:
         self._enforce(request, guard, switches)
 
     async def _learn_of_new_buckets(self) -> None:
-        """Refreshes the control state, since another node may have just created the bucket without encryption."""
+        """Refreshes the cached cluster state, because another node may have just created the bucket unencrypted."""
         await self._meta.refresh_view(deadline=self._clock.monotonic() + CALL_SECONDS)
 
     def _check_session(self, request: Request, guard: Guard, switches: Switches) -> Awaitable[None] | None:

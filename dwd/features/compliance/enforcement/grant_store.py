@@ -48,7 +48,7 @@ REASON_CHARACTERS_MIN = 10
 class GrantStore:
     """Stores key assignments, grants and emergency access, and answers access checks from memory.
 
-    Methods that make changes raise whatever a proposal to the control group raises.
+    Methods that make changes raise whatever a proposal to the control Raft group raises.
     """
 
     def __init__(self, *, meta: MetaClient, clock: Clock, ring: Keyring) -> None:
@@ -61,7 +61,10 @@ class GrantStore:
         """The grant of a running self-test. Like its key holders, it exists only on this node."""
 
     def find_person(self, who: str, credential: str) -> Holder | None:
-        """Returns the person behind a request: an operator's certificate names one, and a key must be assigned."""
+        """Returns the person who made a request, or None if the access key or token is not assigned to anyone.
+
+        For an operator, the person is the name in the operator's certificate.
+        """
         if who.startswith("operator/"):
             return Holder(person=who.removeprefix("operator/"))
         return self.holders.read_cached(credential).get(credential) or self.canary_holders.get(credential)
@@ -98,7 +101,10 @@ class GrantStore:
         return await self.holders.update(credential, build_holder)
 
     async def grant(self, spec: Grant, seconds: int) -> Grant:
-        """Adds a grant for `seconds`, or with 0 until it is revoked. Raises InvalidArgument, NotFound, Busy."""
+        """Adds a grant that lasts `seconds`, or until it is revoked if `seconds` is 0.
+
+        Raises InvalidArgument, NotFound or Busy.
+        """
         _require_ordinary(spec.purpose)
         grant = await self._build_grant(spec, seconds)
         held = [existing async for _, existing in self.grants.each(f"{grant.bucket}/{grant.person}/")]
@@ -120,7 +126,11 @@ class GrantStore:
         return grant
 
     async def break_glass(self, spec: Grant, seconds: int) -> Grant:
-        """Gives emergency access. Raises PermissionDenied without a reason or for too long; and as `grant` does."""
+        """Gives emergency access for `seconds`.
+
+        Raises PermissionDenied if the reason is too short, the duration is out of range, or the role allows deletion.
+        Also raises InvalidArgument and NotFound, as `grant` does.
+        """
         refused = partial(refusal, CheckId.BREAK_GLASS, Framework.HIPAA)
         if not 0 < seconds <= EMERGENCY_SECONDS_MAX:
             raise refused(
@@ -145,7 +155,7 @@ class GrantStore:
         return grant
 
     async def close(self, emergency_id: str) -> Grant:
-        """Ends emergency access before its time. Raises NotFound."""
+        """Ends emergency access before it expires. Raises NotFound."""
         grant, now = await _find(self.emergencies, emergency_id, "break-glass"), self._clock.unix_ms()
         return await self.emergencies.update(grant.name, lambda stored: _end_at(stored or grant, now))
 

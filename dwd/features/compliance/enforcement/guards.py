@@ -15,7 +15,10 @@ _last: list[tuple[Topology | None, Switches]] = [(None, Switches({}))]
 
 
 def get_enabled_frameworks(view: ControlView) -> Switches:
-    """Returns the enabled frameworks, cached until the topology changes. Without control state, none is enabled."""
+    """Returns the enabled frameworks. The result is cached until the topology, which holds the settings, changes.
+
+    If this node has not received the topology yet, no framework counts as enabled.
+    """
     topology = view.topology_or_none()
     if topology is not _last[0][0]:
         _last[0] = topology, Switches({row.name: row.value for row in topology.settings} if topology else {})

@@ -1,4 +1,4 @@
-"""Refuses changes that would remove a protection, or let data leave a bucket that a framework protects."""
+"""Refuses changes that would remove a protection, or let data leave a bucket under a compliance framework."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _Rule = Callable[[Request, Switches], None]
 
 
 class Safeguards:
-    """Checks administrative changes against this node's control state, and raises PermissionDenied."""
+    """Checks administrative changes against this node's copy of the cluster state. Raises PermissionDenied."""
 
     def __init__(self, dr: DrContext, access: GrantStore) -> None:
         self._view, self._access = dr.meta.view, access
@@ -60,7 +60,10 @@ class Safeguards:
             rule(request, switches)
 
     def check_copy_target(self, source: str, target: str, switches: Switches) -> None:
-        """Refuses a copy unless the target has every framework that restricts egress from the source."""
+        """Refuses a copy that would move data out of a framework's protection.
+
+        If a framework restricts egress from the source bucket, it must also be enabled for the target bucket.
+        """
         for scope in switches.scopes_requiring(CheckId.EGRESS):
             if scope.bucket in {"", source} and scope.framework not in switches.frameworks(target):
                 hint = (
@@ -72,13 +75,16 @@ class Safeguards:
                 )
 
     def backup_policies_covering(self, bucket: str) -> Iterator[tuple[str, str]]:
-        """Yields (name, repository) for each policy that covers the whole bucket, or with "" the whole cluster."""
+        """Yields (name, repository) for each backup policy that covers the whole bucket.
+
+        If `bucket` is empty, it yields the policies that cover the whole cluster.
+        """
         for policy in self._policies.read_local(self._view):
             if policy.value.scope.bucket in {"", bucket} and not policy.value.scope.prefix:
                 yield policy.name, policy.value.repo
 
     def list_scheduled_drills(self) -> list[str]:
-        """Returns the scenarios that are drilled on a schedule."""
+        """Returns the names of the disaster recovery drills that run on a schedule."""
         return [entry.name.removeprefix(SCHEDULES) for entry in self._schedules.read_local(self._view, SCHEDULES)]
 
     def describe_missing_grant(self, job: JobRow) -> str:
@@ -143,9 +149,10 @@ class Safeguards:
             raise refusal(CheckId.EGRESS, framework, what, hint=hint)
 
     def _forbid_name_leaks(self, request: Request, switches: Switches) -> None:
-        """Refuses to set up access logs or notifications.
+        """Refuses to set up access logs or notifications, because they expose object names.
 
-        The same operation removes them, so it is allowed while they are configured.
+        S3 uses the same operation to set and to remove each configuration. The operation is therefore allowed if the
+        bucket already has that configuration.
         """
         framework, documents = (
             switches.checks_for(request.bucket).get(CheckId.EGRESS),
@@ -171,7 +178,7 @@ class Safeguards:
 
 
 def require_encrypted(row: BucketRow | None, guard: Guard) -> None:
-    """Raises PermissionDenied for a guarded bucket that does not encrypt."""
+    """Raises PermissionDenied if a framework requires encryption and the bucket has it turned off."""
     if row is not None and row.at_rest.encryption is Encryption.OFF and CheckId.ENCRYPTION in guard:
         what = f"writes to {row.name} are not allowed because its encryption is off"
         raise refusal(CheckId.ENCRYPTION, guard[CheckId.ENCRYPTION], what, hint=how_to_encrypt(row.name))

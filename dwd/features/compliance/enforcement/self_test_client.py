@@ -1,7 +1,8 @@
 """Sends forbidden requests to this node's own APIs, to test that they are refused.
 
-The client's key exists only in this node's memory, for one self-test. Its user owns nothing, and it names only an
-object that does not exist. So it changes nothing and learns nothing, even if all enforcement fails.
+The client's access key exists only in this node's memory, for one self-test. The key's user owns nothing, and the
+requests name only objects that do not exist. A self-test therefore changes and reveals no data, even if all enforcement
+fails.
 """
 
 from __future__ import annotations
@@ -176,7 +177,11 @@ class SelfTestClient:
     async def call(
         self, method: str, fields: Mapping[str, object], *, carry_out: bool = False, idle_ms: int = 0
     ) -> Answer:
-        """Calls the admin API as an operator with the given idle time and a grant for the bucket in `fields`."""
+        """Calls the admin API as an operator who has been idle for `idle_ms`.
+
+        The operator has a temporary grant for the bucket in `fields`. The call passes through the API's checks, but it
+        is executed only if `carry_out` is set.
+        """
         self._sessions.canaries[_OPERATOR] = self._clock.unix_ms() - idle_ms
         try:
             with self._grant_temporarily(str(fields.get("bucket", ""))):

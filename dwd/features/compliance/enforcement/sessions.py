@@ -1,4 +1,6 @@
-"""Logs off idle operators and tokens. Each node tracks activity in memory and saves it to the control group later.
+"""Logs off idle operators and tokens.
+
+Each node tracks activity in memory, and saves it to the control Raft group later.
 
 Invariant: a session never outlasts the idle limit.
 
@@ -128,7 +130,7 @@ class Sessions:
         return self._unsaved.get(subject) or self.canaries.get(subject, 0) or self._signed_on_ms(subject)
 
     def _signed_on_ms(self, subject: str) -> int:
-        """Returns when a single sign-on yielded the token, or 0 for any other subject."""
+        """Returns when the subject's token was issued by single sign-on, or 0 if the subject is no such token."""
         kind, _, name = subject.partition("/")
         row = self._meta.view.api_token(name) if kind == "token" else None
         return stamp_ms(row.created) if row is not None and row.created_by.startswith(SINGLE_SIGN_ON) else 0

@@ -1,8 +1,8 @@
 """Detects settings that were edited directly in this node's database.
 
-The baseline is an authenticated snapshot of the settings. Applying the later change history to it must give the stored
-settings. Every node checks this, because a direct edit may affect only one replica. A node that finds a difference
-reports it in a control group record, so that the other nodes see it.
+The baseline is an authenticated snapshot of the settings. Replaying the later changes from the settings history on the
+baseline must give the stored settings. Every node checks this, because a direct edit may affect only one replica. A
+node that finds a difference stores a record in the control Raft group, so that the other nodes see it.
 """
 
 from __future__ import annotations
@@ -109,9 +109,10 @@ class SettingsWatch:
             await self._baselines.put(_ONE, make_baseline(filter(self._is_setting, rows), history.version))
 
     async def finish_enabling(self, scope: Scope) -> None:
-        """Finishes enabling a framework that another region switched on.
+        """Finishes enabling a compliance framework that another region switched on.
 
-        It saves the first baseline and applies the required settings. Raises Conflict if they change meanwhile.
+        It saves the first baseline and applies the settings that the framework requires. Raises Conflict if any setting
+        changes meanwhile.
         """
         view = self._meta.view
         if not view.has_records(KIND) and not view.has_records(STATUSES):  # else a direct edit removed the baseline

@@ -35,7 +35,10 @@ class VerifiedRecords(Generic[V]):
         self._opened: dict[str, tuple[tuple[RecordRow, ...], dict[str, V]]] = {}
 
     def read_cached(self, prefix: str = "") -> dict[str, V]:
-        """Returns the first page of the local copy, by name. The result is cached until a record changes."""
+        """Returns the values by name from this node's replica, up to one page of records.
+
+        The result is cached until a record changes.
+        """
         rows = self._meta.view.records(self._folder + prefix)
         seen, values = self._opened.get(prefix, (None, {}))
         if seen is not rows:
@@ -46,7 +49,10 @@ class VerifiedRecords(Generic[V]):
         return values
 
     async def each(self, prefix: str = "") -> AsyncIterator[tuple[str, V]]:
-        """Yields the current names and values from the control group. The local copy is then equally recent."""
+        """Yields the current names and values from the control Raft group.
+
+        Afterward, `read_cached` returns values that are at least as recent.
+        """
         meta, query = self._meta, ListRecords(prefix=self._folder + prefix, limit=100)
         async for row in iter_record_rows(
             lambda page: meta.read(page, deadline=self._clock.monotonic() + CALL_SECONDS), query
@@ -55,7 +61,7 @@ class VerifiedRecords(Generic[V]):
                 yield opened
 
     async def put(self, name: str, value: V, *, expected: int | None = None) -> None:
-        """Stores a value. The local copy has it on return."""
+        """Stores a value. Once this returns, `read_cached` sees the value."""
         await self._records.put(name, value, expected=expected, secret=hashlib.sha256(to_json(value)).digest())
         await self._records.find(name)
 

@@ -1,4 +1,7 @@
-"""Periodically assesses every enabled framework, on the control group's leader, and counts violations for alerts."""
+"""Periodically assesses every enabled compliance framework, and counts violations for alerts.
+
+The worker runs only on the leader of the control Raft group.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +21,10 @@ from dwd.runtime.worker import Progress
 
 
 class ComplianceWorker:
-    """The worker "compliance.checks". Each call assesses one scope. It sends nothing while no framework is enabled."""
+    """Assesses one scope per call. A scope is one framework on one bucket or on the whole cluster.
+
+    It makes no remote calls while no framework is enabled.
+    """
 
     name = "compliance.checks"
     idle_seconds = 30.0

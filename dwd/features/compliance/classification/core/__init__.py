@@ -1,1 +1,1 @@
-"""Detectors, the scanner of card numbers and the changes of a classification, without I/O."""
+"""Detects sensitive data such as card numbers, and computes changes to a bucket's classification, without I/O."""

@@ -43,10 +43,10 @@ class Selector:
 
 
 def apply_label(old: Classification, at: Selector, data_class: DataClass | None, *, lower: bool) -> Classification:
-    """Replaces the selector's classes with `data_class`, or removes them if it is None.
+    """Replaces the data classes of the objects that `at` selects with `data_class`, or removes them if it is None.
 
-    PHI and PCI accumulate unless `lower` is set. Raises InvalidArgument classification.too_many, and SafetyRefused
-    classification.lowering or classification.held.
+    Assigning PHI or PCI keeps an existing PHI or PCI label, unless `lower` is set. Raises InvalidArgument
+    classification.too_many, and SafetyRefused classification.lowering or classification.held.
     """
     adds = data_class in REGULATED and not lower
     stay = tuple(label for label in old.labels if not at.selects(label) or (adds and label.data_class in REGULATED))

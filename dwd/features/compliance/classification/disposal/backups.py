@@ -11,9 +11,11 @@ from dwd.features.backup.core.saved import Scope
 
 
 async def describe_backup_copies(dr: DrContext, place: Scope, since: Stamp) -> list[str]:
-    """Returns a sentence for each repository. `since` is when the oldest disposed version was written.
+    """Describes, for each backup repository, how long it may still contain the disposed data.
 
-    No repository is left out: a policy may have had another scope, and another cluster may have written there.
+    `since` is when the oldest disposed version was written. Every repository is listed, even if no current policy backs
+    up this data there. A policy may have covered the data earlier, or another cluster may have written to the
+    repository.
     """
     all_policies, sentences = [(record.name, record.value) async for record in policies(dr).each()], []
     async for repo in repos(dr).each():

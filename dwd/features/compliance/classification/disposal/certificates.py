@@ -29,7 +29,7 @@ class Signer(Protocol):
 
 @frozen
 class Statement:
-    """The content of a certificate. It names no object, since a key can be as secret as its content."""
+    """The content of a certificate. It names no object, because an object's key can be as secret as its data."""
 
     format: str = "dwd certificate of disposal 1"
     cluster: str
@@ -46,7 +46,7 @@ class Statement:
     size: int
     """The total size of the deleted versions, in bytes."""
     inventory: str
-    """A chain of SHA-256 over key, version and ETag of every version, in the order of their listing."""
+    """A chained SHA-256 hash over the key, version ID and ETag of every deleted version, in listing order."""
     complete: bool
     """Whether this region's disks hold none of the content. Backups and other regions do not count."""
     proven: tuple[str, ...]

@@ -41,7 +41,10 @@ def shards_of(listing: Listing, owners: Sequence[str]) -> list[GroupId]:
 
 
 def can_rewrite(listing: Listing, owners: Sequence[str]) -> bool:
-    """Returns whether every shard can list the bundles that contain deleted data, and locate their members."""
+    """Returns whether all shards of the buckets `owners` are at a version that supports `rewrite_bundles`.
+
+    A shard must be able to list the bundles that contain deleted data, and to locate the objects in them.
+    """
     return all(listing.meta.version(group) >= ERASURE_VERSION for group in shards_of(listing, owners))
 
 
@@ -87,7 +90,11 @@ async def wait_for_block_release(job: RunningJob, listing: Listing, owners: Sequ
 async def wait_for_collector(
     job: RunningJob, listing: Listing, owners: Sequence[str], ask_pins: AskPins | None = None
 ) -> None:
-    """Waits until the blocks that were released so far are deleted, except those that reads of other buckets pin."""
+    """Waits until the garbage collector has deleted the blocks that are now in its queue.
+
+    A running read can pin a block, which delays its deletion. Blocks that are pinned by reads of buckets other than
+    `owners` are not waited for.
+    """
     waiting = GcPage(before=Stamp(await read_latest_shard_time(job, listing) + 1), limit=QUERY_PAGE_MAX)
     for group in shards_of(listing, owners):
         query = waiting

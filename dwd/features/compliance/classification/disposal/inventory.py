@@ -37,7 +37,7 @@ VERSIONS_MAX = 100_000
 Beyond this limit, older versions that lack the tag are not deleted, only hidden by a delete marker.
 """
 OWNERS_MAX = 100
-"""The most source buckets tracked for copied versions."""
+"""The maximum number of other buckets to record in `Inventory.lenders`. Copied objects share blocks with them."""
 LOOKS_AT_ONCE = 8
 
 
@@ -66,7 +66,10 @@ class Inventory:
     sampled: bool = False
     """Whether the inventory is partial, because there were more than BLOCKS_MAX blocks or OWNERS_MAX source buckets."""
     going_key: str = ""
-    """The last key with a version to delete. Listings are newest first, so its remaining versions are older."""
+    """The last listed key that has a version to delete.
+
+    A listing shows a key's newest version first, so any versions of this key on the next page are older.
+    """
     noted: int = 0
     unnoted: int = 0
     """The number of versions that were not recorded because VERSIONS_MAX was reached."""
@@ -95,7 +98,10 @@ class Noted:
     older: tuple[bytes, ...] = ()
     """Versions that are selected only because a later version of their key is deleted."""
     names: tuple[bytes, ...] = ()
-    """The stable names of blocks and bundle members, which survive a rewrite or a profile change."""
+    """The original IDs of the blocks, and of the small objects that share a block (bundle members).
+
+    These IDs stay the same when the data is rewritten or moves to another erasure-coding profile.
+    """
 
 
 @dataclass(slots=True, kw_only=True)
@@ -141,7 +147,10 @@ class Stock:
         return _digest(self._listing.meta.view.documents(self._listing.spec.bucket).get(CLASSIFICATION, b""))
 
     def covers(self, inventory: Inventory, row: ObjectRow | UploadRow) -> bool:
-        """Returns whether the job selects the row, even if locked. Raises Conflict disposal.reclassified."""
+        """Returns whether the job selects this object version or upload, even if it is locked.
+
+        Raises Conflict disposal.reclassified if the bucket's classification has changed since the job began.
+        """
         if self.classification_digest() != inventory.classes:
             message = f"the labels, retentions or holds of bucket {row.bucket} changed while the job was running"
             raise Conflict("disposal.reclassified", message, hint="run the job again for the remaining data")
@@ -153,7 +162,7 @@ class Stock:
         return self._disposal.covers(self._classification(), row)
 
     def should_delete(self, inventory: Inventory, row: ObjectRow | UploadRow) -> bool:
-        """Returns whether the row is to be deleted. Raises as `covers` does."""
+        """Returns whether this object version or upload is selected and not locked. Raises as `covers` does."""
         is_locked = isinstance(row, ObjectRow) and row.lock.forbids_deletion(inventory.as_of_ms)
         return self.covers(inventory, row) and not is_locked
 
@@ -167,7 +176,7 @@ class Stock:
         return record.value if record else None
 
     async def keep(self, inventory: Inventory) -> None:
-        """Saves the inventory in the control group."""
+        """Saves the inventory in the control Raft group."""
         await self._inventories.put(self._name, inventory, fence=self._job.fence)
 
     async def add(self, inventory: Inventory, page: Page) -> Inventory:
@@ -228,7 +237,8 @@ class Stock:
     async def clear(self) -> None:
         """Removes all of the job's records.
 
-        The inventory goes first, so that a later runner cannot issue a certificate from a partial block list.
+        The totals are removed before the block lists. If this is interrupted, a node that resumes the job finds no
+        totals and stops. It therefore cannot issue a certificate from a partial block list.
         """
         await self._inventories.remove(self._name, fence=self._job.fence)
         await self._noted.trim(0, prefix=f"{self._name}/", fence=self._job.fence)
@@ -269,7 +279,7 @@ class Stock:
         ), covered
 
     async def _locate_blocks(self, rows: Sequence[ObjectRow], room: int) -> _Locations:
-        """Finds the rows' blocks, and stops once there are more than `room`."""
+        """Finds the blocks of these object versions, and stops once it has found more than `room` blocks."""
         meta, soon = self._listing.meta, self._listing.soon
         locations = _Locations()
 

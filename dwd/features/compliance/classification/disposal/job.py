@@ -202,11 +202,11 @@ class DisposalKind:
             await job.report()
 
     async def _collect_garbage(self, job: RunningJob, stock: Stock) -> None:
-        """Rewrites bundles and waits for garbage collection.
+        """Rewrites bundles (blocks that small objects share) without the deleted data, and waits for garbage
+        collection.
 
-        It repeats both until the number of still referenced blocks and the set of shards stop changing.
-
-        A concurrently deleted copy, or a shard split or merge, may leave bytes that the last rewrite missed.
+        It repeats both steps until the number of referenced blocks and the set of shards stop changing. One round may
+        miss bytes if a copy of an object is deleted meanwhile, or if a shard splits or merges.
         """
         (_, listing), inventory = self._read(job.arguments), await _require_inventory(stock)
         owners = (listing.spec.bucket, *inventory.lenders)
@@ -228,8 +228,9 @@ class DisposalKind:
     async def _purge(self, job: RunningJob, stock: Stock, inventory: Inventory) -> proof.Traces:
         """Makes the devices erase the deleted data, and returns the traces of it that remain.
 
-        A purge misses data that is deleted after it began. A later search would no longer count such data as in use,
-        and would wrongly report it as erased. The traces are therefore searched only once, before the purge.
+        The search for traces runs only once, before the purge, and its result is saved in the job's cursor. The reason
+        is that a purge misses data that is deleted after the purge began. A later search would find no reference to
+        such data, and would wrongly report it as erased.
         """
         _, listing = self._read(job.arguments)
         if job.cursor:
@@ -309,7 +310,7 @@ class DisposalKind:
 
 
 def require_no_hold(disposal: Disposal, classification: Classification) -> None:
-    """Raises SafetyRefused disposal.held where the class that is named is on legal hold."""
+    """Raises SafetyRefused disposal.held if the data class to dispose of is under a legal hold."""
     if disposal.data_class and (hold := classification.find_hold(frozenset({disposal.data_class}))):
         message = f"{disposal.description} is under legal hold {hold.name}"
         raise SafetyRefused("disposal.held", message, hint=f"run `dwctl compliance hold release {hold.name}` first")
@@ -339,8 +340,10 @@ async def _require_inventory(stock: Stock) -> Inventory:
 async def find_concurrent_restores(listing: Listing, disposal: JobId, began: Stamp) -> AsyncIterator[str]:
     """Yields the names of the restore jobs that may have brought back data that a disposal has deleted.
 
-    These are the restores into the same place that started after the disposal. The disposal waits for earlier restores,
-    so those matter only with `--overwrite`. The copies that this option makes count as new data, and are not deleted.
+    These are the restores into an overlapping bucket and prefix that started after the disposal. An earlier restore
+    counts only if it uses `--overwrite` and was still running when the disposal began. That option writes copies that
+    count as new data, so the disposal does not delete them. Other earlier restores do no harm, because the disposal
+    waits for them.
     """
     place, before, more = listing.spec, NEWEST, True
     while more:

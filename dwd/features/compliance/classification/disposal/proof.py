@@ -18,13 +18,13 @@ from dwd.objects.bulk_delete.listing import Listing
 
 @dataclass(slots=True, kw_only=True)
 class Traces:
-    """What the shards and the devices still have of the blocks of an inventory."""
+    """What remains, in the metadata and on the devices, of the blocks that a disposal job should have deleted."""
 
     devices: int = 0
     shared: int = 0
-    """Blocks that something else refers to."""
+    """The number of blocks that are still referenced, for example by a copy of a deleted object."""
     fragments: int = 0
-    """Fragments found of the blocks that are not shared."""
+    """The number of fragments found on the devices for blocks that are no longer referenced."""
     silent: set[DeviceId] = field(default_factory=set)
     archived: bool = False
     """Whether a backup retains the bucket's changelog, which may still contain the data."""
@@ -44,7 +44,10 @@ def is_complete(inventory: Inventory, traces: Traces) -> bool:
 async def find_traces(
     listing: Listing, recount: Recount, topology: Topology, stock: Stock, inventory: Inventory
 ) -> Traces:
-    """Searches for the inventory's blocks on every device, since repair may leave copies outside the layout."""
+    """Searches for the blocks that the disposal job recorded.
+
+    It asks every device, because repair may leave fragments on devices other than those assigned to the block.
+    """
     meta, bucket, devices = listing.meta, listing.spec.bucket, tuple(topology.devices())
     traces = Traces(devices=len(devices))
     for group in meta.holders(bucket):

@@ -1,4 +1,4 @@
-"""Runs the calls of self-tests through the admin API's middleware, as an admin and without TLS."""
+"""Runs the calls of compliance self-tests through the admin API's middleware, in process and as an admin."""
 
 from __future__ import annotations
 

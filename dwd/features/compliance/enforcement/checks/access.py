@@ -1,4 +1,8 @@
-"""The probes and self-tests for authentication and authorization."""
+"""Implements the compliance checks for authentication and authorization.
+
+A `probe_` method looks for existing violations. A `verify_` method is a self-test: it attempts something forbidden, and
+expects a refusal.
+"""
 
 from __future__ import annotations
 

@@ -103,7 +103,7 @@ class AuditChecks:
 
 
 async def plan_setting_change(canary: SelfTestClient, setting: AnySetting, value: str, *, bucket: str = "") -> Answer:
-    """Validates a change of a setting exactly as a real change is validated."""
+    """Validates a change of a setting exactly as a real change is validated, but does not apply it."""
     spec = {"name": setting.name, "value": value, "bucket": bucket}
     return await canary.call("ClusterSettings/PlanSettings", {"wishes": [spec]}, carry_out=True)
 
@@ -122,7 +122,8 @@ class _DownAuditLog:
 class _SelfTestHook:
     """Routes self-test requests to a separate audit hook, and all other requests to the real hook.
 
-    An Unavailable error from the separate hook becomes a 403, so that the test uses no error budget.
+    An Unavailable error from the separate hook becomes a 403, so that the test does not count against availability
+    SLOs.
     """
 
     def __init__(self, real: AuditHook, of_canaries: AuditHook) -> None:

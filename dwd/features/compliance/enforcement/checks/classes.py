@@ -1,8 +1,8 @@
 """Implements the compliance checks for data classes and card numbers.
 
 Their self-tests attempt forbidden actions, but cannot change data even if enforcement fails. Each test write carries a
-precondition that is never true, so it stores nothing. No test deletes a real version. It only calls the function that
-authorizes every deletion.
+precondition that is never true, so it stores nothing. A test of deletion deletes no real version, but only calls the
+function that authorizes deletions.
 """
 
 from __future__ import annotations

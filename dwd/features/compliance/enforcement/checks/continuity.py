@@ -1,4 +1,4 @@
-"""The checks of backups, drills and availability."""
+"""Implements the compliance checks for backups, disaster recovery drills and availability."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The checks of the policy on cryptography."""
+"""Implements the compliance checks for cryptographic algorithms and key ages."""
 
 from __future__ import annotations
 

@@ -101,9 +101,10 @@ class DataChecks:
             yield violation(f"a webhook merges the conflicts of {bucket}", "choose the strategy manual or keep-all")
 
     def _check_other_regions(self, bucket: str) -> CheckFinding | None:
-        """Reports a bucket that other regions serve as not assessed.
+        """Returns the finding "not assessed" if other regions also serve the bucket, and None otherwise.
 
-        Encryption is replicated and the links use TLS, but each region has its own key holders and grants.
+        The encryption setting is replicated, and the links between regions use TLS. But each region has its own grants
+        and assigns access keys to people itself, and this region cannot verify those.
         """
         federation = self.view.federation()
         others = [region.name for region in federation.other_regions() if not region.witness] if federation else []
