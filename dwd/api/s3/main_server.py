@@ -24,8 +24,7 @@ class MainServer(Protocol):
         ...
 
     def suspects(self, request: Request) -> bool:
-        """Returns whether the request must be forwarded so that the main server can run its security checks on the
-        caller.
+        """Returns whether the caller or its network is under suspicion, so that the main server must check the request.
 
         This is called after authentication.
         """

@@ -32,8 +32,8 @@ class BodyDigests:
 def read_digests(headers: Mapping[str, str], *, own_checksum: bool = True) -> BodyDigests:
     """Parses the Content-MD5 and checksum headers of a request.
 
-    `own_checksum=False` means that x-amz-checksum-* does not cover the body, so only Content-MD5 is read. Raises
-    InvalidArgument s3.invalid_digest, s3.invalid_request.
+    Pass `own_checksum=False` if x-amz-checksum-* describes something other than the body, such as a whole multipart
+    object. Only Content-MD5 is then read. Raises InvalidArgument s3.invalid_digest, s3.invalid_request.
     """
     md5: bytes | None = None
     text = headers.get("content-md5")

@@ -1,8 +1,9 @@
 """Parses and renders the headers of SSE-S3, SSE-KMS and SSE-C, and bucket encryption defaults.
 
-SSE-KMS uses the cluster's named keys.
+An SSE-KMS key id is the name of an encryption key that an operator created in the cluster.
 
-Invariants: a customer's key never appears in an error, log or repr; a header that would be ignored is rejected.
+Invariants: an SSE-C key never appears in an error, log or repr. An unsupported encryption request is rejected, never
+ignored.
 Source: AWS PutObject, "Using server-side encryption with customer-provided keys", PutBucketEncryption.
 """
 
@@ -175,7 +176,11 @@ def read_bucket_encryption(data: bytes) -> Work[tuple[Encryption | None, Encrypt
 
 
 def bucket_encryption_document(encryption: Encryption, options: EncryptionOptions) -> bytes:
-    """Renders the configuration. It keeps the client's spelling of the key ID, unless the key has since changed."""
+    """Renders a ServerSideEncryptionConfiguration.
+
+    The key id is shown as the client sent it, for example as an ARN. If the bucket now uses another key, that key's
+    name is shown instead.
+    """
     rule = ""
     if encryption.mode is not EncryptionMode.NONE:
         content = element("SSEAlgorithm", _NAMES[encryption.mode])

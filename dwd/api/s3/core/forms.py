@@ -37,7 +37,7 @@ class Form:
     """The fields that precede the file. Names are lowercase, and the last of a repeated field wins."""
 
     fields: dict[str, str]
-    """The fields with ${filename} expanded, so that the policy is checked against what will be stored."""
+    """The fields with ${filename} expanded. The form's signed POST policy is checked against these final values."""
     unexpanded: dict[str, str]
     """The fields as they were sent."""
     content_type: str

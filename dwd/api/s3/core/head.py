@@ -17,7 +17,7 @@ from dwd.objects.s3protocol.encoding import decode
 
 QUERY_PAIRS_MAX = 128
 _UTF8_HEADER_PREFIXES = ("x-amz-", "if-")
-"""Prefixes of the headers that must be valid UTF-8, because their values end up in Raft commands and documents."""
+"""Prefixes of the headers that must be valid UTF-8, because their values end up in Raft commands and XML."""
 
 
 @fast_dataclass
@@ -38,7 +38,7 @@ class RequestHead:
     sent_headers: Mapping[str, str] | None = None
     """The headers that the client sent. Set only if x-amz-* query parameters were merged into `headers`."""
     sent_key: str = ""
-    """The key as the client wrote it, if that differs from `key`."""
+    """The key as the client wrote it, if MinIO compatibility has rewritten `key`. Otherwise empty."""
 
 
 def parse_head(method: str, target: str, headers: Mapping[str, str], domains: tuple[str, ...] = ()) -> RequestHead:

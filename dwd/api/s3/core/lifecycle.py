@@ -1,7 +1,7 @@
 """Parses and renders LifecycleConfiguration documents.
 
-Unlike AWS, dwd allows transitions before 30 days, because it has no storage class that is billed monthly. dwd also
-accepts several filter conditions outside an <And> element, and requires all of them to match.
+Unlike AWS, dwd allows a transition of objects that are less than 30 days old, because no storage class is billed
+monthly. dwd also accepts several filter conditions outside an <And> element, and requires all of them to match.
 
 Source: AWS PutBucketLifecycleConfiguration, GetBucketLifecycleConfiguration.
 """

@@ -1,7 +1,9 @@
 """Parses ListObjects, ListObjectsV2 and ListBuckets queries, and renders the responses.
 
-Source: AWS ListObjects, ListObjectsV2. With encoding-type=url every name is percent-encoded but for its slashes.
-Source: AWS ListBuckets. Bucket regions are included only if the request specifies a page, a prefix or a region.
+With encoding-type=url, names are percent-encoded, except for their slashes. ListBuckets reports each bucket's region
+only if the request has a paging parameter, a prefix or a region.
+
+Source: AWS ListObjects, ListObjectsV2, ListBuckets.
 """
 
 from __future__ import annotations

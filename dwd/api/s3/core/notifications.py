@@ -14,13 +14,17 @@ from dwd.objects.s3protocol.xml_write import document, element
 
 RULES_MAX = 100
 WEBHOOK = "arn:dwd:webhook:::"
-"""The ARN prefix of a destination. A remote's name follows, and optionally the webhook's path."""
+"""The ARN prefix of a notification destination.
+
+It is followed by the name of a remote, which is an external server that an operator registered. The webhook's URL path
+on that server may follow the name.
+"""
 _TARGET = re.compile(rf"{WEBHOOK}[a-zA-Z0-9._-]{{1,63}}(/[!-~]{{0,400}})?")
 _MINIO_TARGET = re.compile(r"arn:minio:sqs:[^:]*:([^:]+):webhook")
 _MINIO_ID = "minio-rule"
 """The prefix of the ID generated for a rule whose destination was given as a MinIO ARN.
 
-Responses show such a rule with the MinIO ARN again, because mc finds rules by their ARN.
+Responses show such a rule with the MinIO ARN again, because MinIO's client `mc` finds rules by their ARN.
 """
 _FORMS = {"TopicConfiguration": "Topic", "QueueConfiguration": "Queue", "CloudFunctionConfiguration": "CloudFunction"}
 

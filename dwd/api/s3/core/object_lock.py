@@ -1,4 +1,4 @@
-"""Parses and renders Object Lock data: a bucket's rule, and a version's retention and legal hold.
+"""Parses and renders Object Lock data: a bucket's default retention, and a version's retention and legal hold.
 
 Source: AWS PutObjectLockConfiguration, PutObjectRetention, PutObjectLegalHold; "Locking objects with Object Lock".
 """

@@ -48,7 +48,7 @@ _STREAMING = {
 
 
 def plan_payload(headers: Mapping[str, str], payload: str, *, own_checksum: bool = True) -> PayloadPlan:
-    """Returns the plan for a body whose x-amz-content-sha256 is `payload`.
+    """Returns how the body is framed and must be verified. `payload` is the value of x-amz-content-sha256.
 
     Raises InvalidArgument: s3.missing_content_length, s3.entity_too_large, s3.invalid_digest, s3.invalid_request.
     """

@@ -25,7 +25,7 @@ CONDITIONS_MAX = 256
 
 @frozen
 class FormClaim:
-    """A form's unverified signature and credentials. `date` and `region` are empty for version 2."""
+    """A form's unverified signature and credentials. `date` and `region` are empty for Signature Version 2."""
 
     access_key: str
     signature: str

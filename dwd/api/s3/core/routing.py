@@ -167,7 +167,7 @@ _BUCKET_EXTENSIONS = frozenset(
         "usage",
     }
 )
-"""Sub-resources of other vendors."""
+"""The bucket sub-resources that other vendors add to S3. They are rejected as not implemented."""
 
 _SERVICE = {("GET", ""): Operation.LIST_BUCKETS}
 _BUCKET = {
@@ -304,8 +304,8 @@ _VARIANTS = frozenset(variant for word in _WITHOUT_VALUE for variant in _generat
 def find_misspelled_subresource(head: RequestHead) -> str:
     """Returns the first parameter of a PUT or DELETE that looks like an unknown sub-resource, or "".
 
-    This keeps `DELETE /b/k?taging` from deleting the object. In a bucket request, every word without a value counts as
-    a sub-resource, because AWS keeps adding bucket settings.
+    This keeps `DELETE /b/k?taging` from deleting the object. In a bucket request, every alphabetic parameter without a
+    value counts as a sub-resource, because AWS keeps adding bucket settings.
     """
     for name, value in head.query.items():
         if name == "versionId" or len(name) > NAME_CHARACTERS_MAX or name.startswith(("x-", "X-")):

@@ -1,12 +1,13 @@
 """Verifies AWS Signature Version 4, in the Authorization header or in the query of a presigned URL.
 
-Verification has three steps, so that this module needs no I/O. `read_claim` parses the credentials,
-the caller finds the secret of `claim.access_key`, and `verify` checks the signature.
+Verification has three steps, so that this module needs no I/O. `read_claim` parses the credentials, the caller finds
+the secret of `claim.access_key`, and `verify` checks the signature.
 
-Invariants: the signature covers host and every x-amz-* header: as a signed header, in the query, or as the payload
-hash. Signatures are compared in constant time. No error holds a secret, a signing key or an expected signature.
-Source: AWS "Authenticating Requests: Using the Authorization Header" and "... Using Query Parameters"; for S3 the
-path is encoded once and never normalised.
+Invariants: the signature covers Host and every x-amz-* header. Each must be a signed header, repeat a query parameter,
+or be the payload hash. Signatures are compared in constant time. No error holds a secret, a signing key or an expected
+signature.
+Source: AWS "Authenticating Requests: Using the Authorization Header" and "... Using Query Parameters". For S3, the path
+is encoded once and never normalized.
 """
 
 from __future__ import annotations
@@ -112,7 +113,10 @@ def verify(head: RequestHead, claim: Claim, key: bytes) -> None:
 
 
 def build_canonical_tail(head: RequestHead, claim: Claim) -> str:
-    """Builds the canonical request after method and path: query, headers, signed headers, payload."""
+    """Builds the part of the canonical request that follows the method and the path.
+
+    That part consists of the query, the signed headers, the list of their names, and the payload hash.
+    """
     headers = head.headers
     lines = []
     for name in claim.signed_headers:

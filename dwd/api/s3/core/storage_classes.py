@@ -1,8 +1,8 @@
 """Parses and renders storage classes and restore status.
 
-In dwd, archived objects are readable immediately, even on a remote tier. But AWS clients check for a restored copy
-before they read. So an archived object is always reported as restored. If a restored copy really exists, its expiry
-time is reported too.
+In dwd, archived objects are readable immediately, even if their data was moved to external storage. But AWS clients
+check for a restored copy before they read. So an archived object is always reported as restored. The reported expiry
+time is that of the restored copy if one really exists, and otherwise is far in the future.
 
 Source: AWS PutObject, HeadObject (x-amz-restore), RestoreObject.
 """

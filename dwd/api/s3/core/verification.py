@@ -1,10 +1,10 @@
 """Verifies a streaming body's payload hash, chunk signatures, Content-MD5 and checksums.
 
-`update` takes a large buffer with all its chunk events, so that it is worth running on a worker thread. Calls must
-not overlap. The body is unverified until `finish` returns.
+`Verifier.update` takes a large buffer and the boundaries of all aws-chunked chunks in it. One call thus does enough
+work to be worth running on a worker thread. Calls must not overlap. The body is unverified until `finish` returns.
 
-Source: AWS "Signature calculations: transferring payload in multiple chunks (chunked upload)" for the chunk and
-trailer strings to sign.
+Source: AWS "Signature calculations: transferring payload in multiple chunks (chunked upload)" for the chunk and trailer
+strings to sign.
 """
 
 from __future__ import annotations

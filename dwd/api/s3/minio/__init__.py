@@ -1,1 +1,1 @@
-"""What MinIO's clients expect beyond AWS's S3 API."""
+"""Handles the behavior that MinIO's clients expect beyond AWS's S3 API."""

@@ -1,4 +1,4 @@
-"""Adds metadata and tags to listings with `metadata=true`, which mc sends for several of its commands.
+"""Adds metadata and tags to listings with `metadata=true`, which MinIO's client `mc` sends for several commands.
 
 Invariants: list permission alone reveals no metadata or tags. Each object is authorized and audited as in HeadObject.
 """

@@ -1,4 +1,4 @@
-"""The access control lists of buckets and objects."""
+"""Handles the requests that get and set the access control lists of buckets and objects."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A bucket's policy, its ownership controls and its public access block."""
+"""Handles the requests for a bucket's policy, its ownership controls and its public access block."""
 
 from __future__ import annotations
 
