@@ -32,14 +32,14 @@ ASKED_AT_ONCE = 16
 
 
 class Assessor:
-    """Assesses the cluster's fault tolerance. Methods raise Unavailable without local control state."""
+    """Assesses the cluster's fault tolerance. Methods raise Unavailable if this node has no copy of the topology."""
 
     def __init__(self, survey: Survey) -> None:
         self.survey = survey
         self._meta, self._clock = survey.meta, survey.clock
 
     def require_version(self, what: str) -> None:
-        """Checks that the cluster's active version supports the feature that `what` names.
+        """Checks that the cluster has been upgraded far enough to support the feature that `what` names.
 
         Raises Conflict if not, because an older daemon on some node could ignore the feature.
         """

@@ -1,7 +1,9 @@
 """Automatically removes nodes that stay down. It starts the ordinary "node.remove" job, and never forces it.
 
-Invariants: at most one removal runs at a time. A removal is refused if it would break a survival goal or a profile's
-redundancy. If a removal failed or an operator canceled it, autopilot does not retry until the node has been up again.
+Invariants:
+* At most one removal runs at a time.
+* A removal is refused if it would break a bucket's survival goal, or leave blocks with less redundancy than promised.
+* If a removal failed or an operator canceled it, autopilot does not retry until the node has been up again.
 """
 
 from __future__ import annotations
@@ -27,10 +29,10 @@ from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 ASKER = "autopilot"
 SETTLE_SECONDS = 300.0
-"""How long a new control leader waits before removing nodes. A shorter grace period shortens this wait too.
+"""How long a new leader of the control Raft group waits before it removes nodes.
 
 After a power failure, other nodes may still be starting. Autopilot also waits this long after a refused removal, since
-planning queries all nodes.
+planning queries all nodes. If the setting `autopilot.grace` is shorter, it is used instead.
 """
 CALL_SECONDS = 20.0
 REMOVALS_READ = 100
@@ -39,7 +41,10 @@ PLANNED_MAX = 3
 
 
 class Autopilot:
-    """The worker that removes dead nodes, on the control leader. It does no I/O until a node is due."""
+    """The worker that removes dead nodes. It acts only on the control group's leader.
+
+    It does no I/O until a node is due for removal.
+    """
 
     name = "survival.autopilot"
     idle_seconds = 5.0
@@ -48,8 +53,8 @@ class Autopilot:
     def __init__(self, *, meta: JobMeta, jobs: JobStore, clock: Clock, now_ms: Callable[[], int]) -> None:
         """Creates the worker.
 
-        `now_ms` returns the Raft log's time. The local clock is unsafe, because a leader whose clock jumps ahead stays
-        leader for a moment.
+        `now_ms` returns the time according to the Raft log. The local clock is unsafe for this. A leader whose clock
+        jumps ahead stays leader for a moment, and could remove a node too early.
         """
         self._meta, self._jobs, self._clock, self._now_ms = meta, jobs, clock, now_ms
         self._waiting_since: float | None = None

@@ -1,7 +1,10 @@
-"""Starts and ends node maintenance, which is recorded as a notice in the control group. Also removes expired notices.
+"""Starts and ends node maintenance, and removes expired maintenance notices.
 
-A notice has an end time, so maintenance ends on time even if no worker runs. An expired notice is kept while its node
-is down. Autopilot, which removes dead nodes, needs that end time because its grace period starts when maintenance ends.
+A notice is the record in the control Raft group that says that a node is in maintenance. It has an end time, so
+maintenance ends on time even if no worker runs.
+
+An expired notice is kept while its node is down. Autopilot removes a dead node after a grace period that starts when
+maintenance ends, so it needs the notice's end time.
 """
 
 from __future__ import annotations
@@ -28,7 +31,10 @@ BEGAN, ENDED = "maintenance.began", "maintenance.ended"
 
 
 class Maintenance:
-    """Manages maintenance notices, and expires them on the control leader. Methods raise proposal errors."""
+    """Writes maintenance notices. On the control group's leader, it also removes the expired ones.
+
+    Methods raise the errors of Raft proposals.
+    """
 
     name = "survival.maintenance"
     idle_seconds = 5.0

@@ -58,7 +58,7 @@ def priority_of(group: GroupFacts, node: NodeId) -> int:
 def plan_failover_moves(
     groups: Sequence[GroupFacts], going: Collection[NodeId], takers: frozenset[NodeId]
 ) -> tuple[Move, ...]:
-    """Returns the next moves off the departing nodes, each to the successor that leads the fewest groups."""
+    """Plans the next leadership transfers away from `going`, each to the candidate that leads the fewest groups."""
     takers = takers.difference(going)
     staying = {group.group for group in groups if group.leader not in going}
     return plan_moves(_group_by_leader(groups, takers), takers=takers, resting=staying, moves_max=MOVES_MAX)

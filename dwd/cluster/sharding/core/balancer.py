@@ -5,8 +5,8 @@ Splits have priority, starting with the most overloaded shard. Merges come next,
 Invariants:
 * No job starts while another shard job is unfinished, too soon after the last change, or beyond the daily budget of
   moved keys.
-* A shard boundary that lies between buckets is never removed by a merge. Such boundaries are made only when the cluster
-  is created.
+* A merge removes only a shard boundary that lies inside a bucket. Boundaries between buckets are made only when the
+  cluster is created, and they stay.
 * If an action is deferred for the same reason as before, the decision is not recorded again.
 """
 
@@ -71,7 +71,7 @@ class ShardBalancer:
     """
 
     def __init__(self, seasons: Mapping[GroupId, Seasons] | None = None) -> None:
-        """Starts from `seasons`, the seasonal load patterns that an earlier control leader learned."""
+        """Starts from `seasons`, the daily and weekly load patterns that an earlier balancer learned."""
         self._inherited = dict(seasons or {})
         self._windows = 0
         self.watches: dict[GroupId, Watch] = {}

@@ -12,7 +12,8 @@ from dwd.base.units import DAY_SECONDS, HOUR_MS
 KEYS_ALWAYS_ALLOWED = 1_000_000
 """The lower bound on the daily budget of moved keys.
 
-In a small cluster, a percentage alone would forbid very cheap changes (ADR 0075).
+The budget is otherwise a percentage of all keys. In a small cluster, that alone would forbid even very cheap changes
+(ADR 0075).
 """
 
 

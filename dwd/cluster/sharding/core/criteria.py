@@ -28,8 +28,8 @@ class Mode(StrEnum):
 class Criteria:
     """The conditions under which a mode splits and merges shards.
 
-    `split_at` and `merge_below` are multiples of the configured thresholds. The wide band between the two provides
-    hysteresis.
+    `split_at` and `merge_below` are multiples of the configured load and size thresholds. The wide band between the two
+    provides hysteresis. `hot_windows` and `cold_windows` are how many measurement windows each condition must last.
     """
 
     split_at: float

@@ -1,4 +1,4 @@
-"""Defines the balancer's decision about a shard, with the measurements and reasons behind it."""
+"""Defines a decision to split, merge or move a shard, with the measurements and reasons behind it."""
 
 from __future__ import annotations
 
@@ -63,14 +63,14 @@ class Decision:
         return replace(self, considered=(*self.considered, remark), held=self.held or held)
 
     def with_warnings(self, warnings: Sequence[str]) -> Decision:
-        """Returns a copy with the plan's warnings added. Any warning stops a merge, since merges are optional."""
+        """Returns a copy with the warnings from the job's plan added. Any warning stops a merge, which is optional."""
         held = Hold.REFUSED if warnings and self.action is Action.MERGE else self.held
         return replace(self, considered=(*self.considered, *warnings), held=held)
 
 
 @frozen
 class DecisionRow:
-    """A decision as the control group keeps it. `job` is the name of the job that it started."""
+    """A decision as it is stored in the control Raft group. `job` is the name of the job that the decision started."""
 
     unix_ms: int
     mode: str

@@ -45,7 +45,7 @@ SEASONAL_RISE_MIN = 1.1
 class Seasons:
     """A shard's daily and weekly load patterns, as logarithms.
 
-    The patterns have a fixed size, and are saved so that they survive a change of control leader.
+    The patterns have a fixed size. They are saved so that they survive when another node takes over shard balancing.
     """
 
     base: float | None = None

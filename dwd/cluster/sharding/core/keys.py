@@ -1,6 +1,6 @@
 """Finds a shard's hot keys, and the split key that would halve its load.
 
-Source: checking a split key against later requests follows the idea of CockroachDB's load-based splitting.
+Source: a candidate split key is checked against later requests, as in CockroachDB's load-based splitting.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class HotKey:
 
 @frozen
 class KeyLoad:
-    """The load by key over the last one to two windows. `earlier` is the key sample of the preceding window."""
+    """The load by key over the last one to two measurement windows. `earlier` samples the window before those."""
 
     operations: float = 0.0
     hot: tuple[HotKey, ...] = ()

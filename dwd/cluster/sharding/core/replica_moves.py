@@ -25,7 +25,7 @@ from dwd.meta.core.membership import compute_target_members, find_pinned_members
 GAP = 2
 """The minimum difference in replica counts that causes a move. At 1, a replica would move back and forth."""
 RELIEF = 0.8
-"""After a move off a busy node, both nodes' loads must be at most this share of the source's current load."""
+"""The load that a move off a busy node may leave on either node, as a fraction of the busy node's current load."""
 NODES_A_ZONE = 8
 TRIES_MAX = 32
 """The maximum number of moves examined in a large cluster. NODES_A_ZONE likewise limits the nodes per zone."""

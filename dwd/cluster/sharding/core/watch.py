@@ -1,4 +1,4 @@
-"""The load history that the control leader keeps for one shard across measurement windows."""
+"""The load history that the shard balancer keeps for one shard across measurement windows."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from dwd.cluster.sharding.core.forecast import Forecaster, Seasons
 from dwd.cluster.sharding.core.rules import Rules
 
 COOLED = 0.8
-"""The share of a limit below which a shard's load must fall to reset its count of overloaded windows.
+"""The fraction of the split limit below which a shard's load must fall to reset its count of overloaded windows.
 
 A load that hovers around the limit therefore does not reset the count.
 """

@@ -1,4 +1,4 @@
-"""Smooths one replica's counters with an exponentially weighted moving average (EWMA) over windows.
+"""Smooths one replica's load counters with an exponentially weighted moving average (EWMA) over fixed time windows.
 
 Counts and elapsed seconds decay equally, and a rate is their quotient. So a new replica shows its true rate at once,
 and the current window counts in proportion to its elapsed time.

@@ -1,4 +1,7 @@
-"""Decides which dead nodes autopilot may try to remove. The removal job's own safety checks can still refuse."""
+"""Decides which dead nodes may be removed by autopilot, the worker that removes nodes automatically.
+
+The removal job's own safety checks can still refuse.
+"""
 
 from __future__ import annotations
 
@@ -58,7 +61,7 @@ class DeadNode:
 
 
 def dead_nodes(topology: Topology, live: Sequence[JobRow], now_ms: int) -> list[DeadNode]:
-    """Returns the nodes that are down, in the order in which their grace ends."""
+    """Returns the nodes that are down, in the order in which their grace periods (`autopilot.grace`) end."""
     down = [row for row in topology.nodes if row.liveness is Liveness.DOWN]
     maintenance, failovers = (list_absences(topology, kind) for kind in (AbsenceKind.MAINTENANCE, AbsenceKind.FAILOVER))
     cluster_blocker, dead = _find_cluster_blocker(topology, down, live), []

@@ -1,4 +1,6 @@
-"""Checks that a bucket's survival goal is achievable when it is set, using only the local control group replica.
+"""Checks that a bucket's survival goal is achievable when it is set, using only this node's copy of the topology.
+
+A survival goal names the kind of failure domain, such as a zone, whose loss the bucket must survive.
 
 The check assumes that every node is up, and that every Raft group has its desired voters. So neither a failed node nor
 a membership change in progress affects whether a goal is accepted.
@@ -22,7 +24,7 @@ from dwd.meta.core.membership import compute_target_members, find_pinned_members
 from dwd.raft.core.types import Configuration, Member, MemberRole
 
 _UNPINNED = GroupId(-1)
-"""A placeholder group that cannot be pinned. It represents the placement of all unpinned groups."""
+"""A placeholder group id. It stands for every Raft group whose members an operator has not pinned to nodes."""
 
 
 def require_achievable(
