@@ -8,9 +8,9 @@ from dwd.meta.copy_status import LOSS_SECONDS_MAX
 from dwd.runtime.observability.query import NODE
 
 _DEPTHS = "catalogue|content|restore"
-"""The values of the `depth` label that the verification alerts match.
+"""The values of the `depth` label that the alerts about repository verification match.
 
-The same gauges also report on prunes, which must not trigger these alerts.
+The same gauges also report prune jobs, under another value of this label. Those must not trigger these alerts.
 """
 
 RULES = (

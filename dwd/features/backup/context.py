@@ -1,4 +1,4 @@
-"""Holds the dependencies of backups, drills and runbooks on one node."""
+"""Bundles the services that disaster recovery (DR) needs on one node: for backups, recovery drills and runbooks."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class DrContext:
     scratch: Path
     """A local directory for temporary data. Whoever needs it creates it."""
     own_directories: tuple[Path, ...] = ()
-    """The directories that are lost with this node. No repository may lie there."""
+    """The directories that would be lost together with this node. A backup repository must not be inside them."""
     portable: frozenset[str]
     """The names of the settings that mean the same in another cluster."""
     local: frozenset[str] = frozenset()
@@ -53,7 +53,7 @@ class DrContext:
         return self.clock.monotonic() + seconds
 
     def records(self, kind: str, shape: type[V]) -> Records[V]:
-        """Returns the records of a kind, such as "backup.policy"."""
+        """Returns the store for the control Raft group's records of one kind, such as "backup.policy"."""
         return Records(kind, shape, meta=self.meta, ring=self.ring, clock=self.clock)
 
 

@@ -1,4 +1,7 @@
-"""Reads the control group's state that a backup saves."""
+"""Reads the cluster-wide state that a backup saves, such as buckets, users and settings.
+
+This is called the control state, because the control Raft group stores it.
+"""
 
 from __future__ import annotations
 
@@ -82,7 +85,10 @@ async def snapshot_control(dr: DrContext, scope: Scope) -> SavedControl:
 
 
 async def snapshot_records(dr: DrContext) -> SavedRecords:
-    """Returns the records to back up, from this node's copy of the control state."""
+    """Returns the records that features keep in the control state, such as backup policies, from the local replica.
+
+    The result also lists what a backup leaves out.
+    """
     _ = await load_kinds()
     records, left_out = list[SavedRecord](), list(_list_omissions(dr.meta.view))
     for kind, rule in collect_saved_kinds().items():
@@ -105,7 +111,10 @@ async def iter_local_records(dr: DrContext, kind: str) -> AsyncIterator[RecordRo
 
 
 def decrypt_record(dr: DrContext, row: RecordRow, fate: Saved | None = None) -> SavedRecord:
-    """Decrypts a record's secret and drops its progress fields. Raises Corrupt, VersionRefused, ValueError."""
+    """Returns a record in the form that a backup saves, with its secret decrypted.
+
+    Drops the fields that `fate` lists as the progress of ongoing work. Raises Corrupt, VersionRefused or ValueError.
+    """
     body = row.body
     if fate and fate.progress:
         fields = {name: value for name, value in dict(json.loads(body)).items() if name not in fate.progress}

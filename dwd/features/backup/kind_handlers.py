@@ -1,4 +1,7 @@
-"""Handles the backup repositories and policies of a configuration file. Removing an entry deletes no backups."""
+"""Reads and plans changes to the backup repositories and policies that a declarative configuration file lists.
+
+Removing an entry from the file deletes no backups.
+"""
 
 from __future__ import annotations
 
@@ -85,7 +88,11 @@ class BackupPolicyEntry(Entry):
 
 
 class RepositoryHandler(Handler[RepositoryEntry]):
-    """Handles repository entries. Reading contacts each target, because only a repository knows its recipients."""
+    """Handles the repository entries of a configuration file.
+
+    `read` contacts each repository's directory or bucket, because only that holds the recipients (the public keys that
+    backups are encrypted for).
+    """
 
     model, read_method = RepositoryEntry, "Repositories/ShowRepository"
 

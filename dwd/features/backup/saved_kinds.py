@@ -1,4 +1,7 @@
-"""Looks up which tables and records a backup saves, in the declarations of all resource kinds."""
+"""Looks up which of the control Raft group's tables and records a backup saves.
+
+Features declare this for each kind of resource that they store.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,10 @@ def collect_record_rules() -> dict[str, Saved | LeftOut]:
 
 
 def collect_saved_kinds() -> dict[str, Saved]:
-    """Returns the kinds of record that backups hold, in a fixed order, with paused records last."""
+    """Returns the kinds of records that backups save, sorted by name.
+
+    The kind PAUSED comes last. It holds the records that a restore has brought back but not yet activated.
+    """
     saved = {name: rule for name, rule in collect_record_rules().items() if isinstance(rule, Saved)}
     return {name: saved[name] for name in sorted(saved, key=lambda name: (name == PAUSED, name))}
 
@@ -27,6 +33,6 @@ def find_backup_rule(path: str) -> Saved | None:
 
 
 def describe_manual_step(name: str) -> str:
-    """Returns what operators have to do because a table or a kind of record was left out."""
+    """Returns what operators have to do after a restore, because backups omit the named table or kind of record."""
     rule = collect_record_rules().get(name) or collect_table_rules().get(name)
     return rule.to_do if isinstance(rule, LeftOut) else f"{name} is not restored"

@@ -1,7 +1,7 @@
-"""Starts scheduled jobs: backups, verifications and drills.
+"""Starts scheduled jobs: backups, verifications and recovery drills.
 
-The control group's leader first starts a job, and then records that it did. A crash between these steps may repeat a
-run, but never skips one. Runs missed while the cluster was down are merged into one.
+The leader of the control Raft group first starts a job, and then records that it did. A crash between these steps may
+repeat a run, but never skips one. Runs missed while the cluster was down are merged into one.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _log = structlog.get_logger("dwd.dr")
 KIND = "schedule"
 RETRY_MS = 60_000
 START_SECONDS = 180.0
-"""The timeout for starting one job. It limits how long a hung target can delay the other schedules."""
+"""The timeout for starting one job. It limits how long an unresponsive backup repository delays other schedules."""
 SKEW_MS_MAX = 3_600_000
 
 

@@ -34,7 +34,8 @@ def start(context: FeatureContext) -> None:
     def why_not_ready() -> str:
         """Returns why a pending restore keeps this node from being ready, or an empty string.
 
-        The first node knows of the restore from a local file, before the control group has a record of it.
+        After `dwd init --from-backup`, only a local file shows that a restore is pending. The control Raft group
+        records it later, so both are checked.
         """
         is_pending = dr.meta.view.topology_or_none() and dr.meta.view.has_records("restore.pending")
         why = lazy.load_now("dwd.features.backup.restore.progress:why_not_ready")(dr) if is_pending else ""

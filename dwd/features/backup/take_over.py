@@ -41,7 +41,11 @@ _REPOS, _POLICIES, _SCHEDULES = (f"{kind}/" for kind in (REPO_KIND, POLICY_KIND,
 
 
 class TakeOverKind:
-    """The takeover job. It takes either `repo`, from which the cluster was restored, or `discard`."""
+    """The takeover job, which takes one of two arguments.
+
+    `repo` names the repository from which the cluster was restored. `discard` instead deletes what restores left
+    paused.
+    """
 
     name = KIND
 
@@ -144,7 +148,8 @@ class TakeOverKind:
     def _choose_location(self, saved: str, present: str) -> str:
         """Returns the `saved` location if it points to the same place as `present`, and otherwise `present`.
 
-        The saved remote is preferred, because the credentials used for the restore may be read-only.
+        `saved` is the repository's location according to the backup, and `present` is the location used for the
+        restore. `saved` is preferred, because the S3 credentials used for the restore may be read-only.
         """
         (old, _, old_path), (new, _, new_path) = saved.partition(":"), present.partition(":")
         rows = [self._dr.meta.view.remote(name) for name in (old, new)]
@@ -156,9 +161,10 @@ class TakeOverKind:
         await (await open_repository(target, secret, scratch=self._dr.scratch)).take_over(self._dr.cluster)
 
     async def _resume(self, job: RunningJob) -> None:
-        """Resumes the paused records, and starts a backup for each policy.
+        """Activates the records that the restore left paused, and starts a backup for each policy.
 
-        If a record leaves a task for operators, the task is saved in the job's cursor before the record is resumed.
+        Some records leave a manual task for operators. The task is first saved in the job's progress, so that a crash
+        cannot lose it.
         """
         tasks: list[str] = json.loads(job.cursor or b"[]")
         held = await records.list_paused_records(self._dr, Resumed.ON_TAKE_OVER)
@@ -189,7 +195,7 @@ class TakeOverKind:
         await restorations(self._dr).put(zero_padded_name(restored.job), restored, fence=job.fence)
 
     async def _record_archive_ends(self, tasks: list[str]) -> list[str]:
-        """Records where the old cluster's archives end, and returns a line of text for each archive.
+        """Records where the old cluster's archives (its continuous backups) end, and returns a line of text for each.
 
         Adds an operator task to `tasks` if a repository cannot be read or has lost data.
         """
@@ -239,7 +245,10 @@ class TakeOverKind:
         return replace(record, body=to_json(saved)), ""
 
     async def _start_first_run(self, job: RunningJob, policy: str) -> Sequence[str]:
-        """Starts a policy's first backup, which archiving needs. Returns an operator task if that fails."""
+        """Starts a policy's first backup, without which continuous backup cannot begin.
+
+        Returns a manual task for operators if that fails.
+        """
         jobs, deadline = self._dr.jobs, self._dr.deadline()
         try:
             await jobs.start(RUN_KIND, {"policy": policy}, asked_by=KIND, deadline=deadline, fence=job.fence)

@@ -18,5 +18,8 @@ def is_restore_running(context: Any) -> bool:
 
 
 def has_restores(context: Any) -> bool:
-    """Returns whether a restore is running, pending or unfinished, or has left something paused."""
+    """Returns whether a restore is running, pending or unfinished.
+
+    Also returns True while restored records, such as backup policies, wait to be activated.
+    """
     return is_restore_running(context) or has_records("restore.attempt", "restore.pending", "restore.paused")(context)

@@ -61,12 +61,15 @@ async def add_status(context: FeatureContext, reply: Any) -> None:
 
 
 async def check_remote(context: FeatureContext, name: str) -> None:
-    """Raises Conflict if a backup repository is stored on the remote."""
+    """Raises Conflict if a backup repository is stored on the named remote S3 server."""
     await check_remote_unused(dr_context(context), name)
 
 
 async def backup_warning(context: FeatureContext) -> str:
-    """Warns that disabling a key does not affect backups, including those in unregistered repositories."""
+    """Returns the warning that disabling an encryption key does not affect existing backups.
+
+    The warning is returned even if no repository is registered, because backups may remain in a removed one.
+    """
     names = ", ".join([record.name async for record in repos(dr_context(context)).each()]) or "none"
     return (
         "existing backups are not changed: anyone with a repository identity can still read the objects "
@@ -76,9 +79,10 @@ async def backup_warning(context: FeatureContext) -> str:
 
 @per_node
 def instant_restores(context: FeatureContext) -> InstantRestores:
-    """Builds the node's `InstantRestores`, and installs it in place of `LazyRestores`.
+    """Builds the node's `InstantRestores`, which reads objects from a backup while they are still being restored.
 
-    Requests then call it directly, which lets it close the backups of restores that have ended.
+    It replaces the placeholder `LazyRestores`. Requests then call it directly, even after a restore has ended. That
+    gives it the chance to close the backup that the restore used.
     """
     dr = dr_context(context)
     dr.objects.restores.port = restores = InstantRestores(Sources(dr))

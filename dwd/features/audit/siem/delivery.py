@@ -144,10 +144,11 @@ def _try_handshake(tls: ssl.SSLObject) -> bool:
 
 
 async def choose_port(sink: Sink, vendor_port: int, old: Sink | None) -> Sink:
-    """Chooses between the sink's own port and `vendor_port`, and returns the sink with the chosen port.
+    """Returns the sink with the port to use, for an HTTPS endpoint that was given without a port.
 
-    `old` is the sink being replaced. If it used either port on the same host, that port is kept. Otherwise
-    `vendor_port` is chosen, unless it is closed and the sink's own port is open.
+    The choice is between 443, which `sink` has, and `vendor_port`, the default port of the SIEM product. `old` is the
+    sink being replaced. If it used either port on the same host, that port is kept. Otherwise `vendor_port` is chosen,
+    unless it is closed and port 443 is open.
     """
     moved = replace(sink, endpoint=f"{sink.endpoint.rpartition(':')[0]}:{vendor_port}")
     if old and old.endpoint in {sink.endpoint, moved.endpoint}:

@@ -1,11 +1,12 @@
-"""Sends the audit log to each SIEM sink. This runs on the leader of the audit group.
+"""Sends the audit log to each SIEM sink. This runs on the leader of the log's Raft group (the audit group).
 
-Records are read from the audit group, or from the archive once the group has trimmed them. Each sink has a cursor that
-marks the next record to send.
+Recent records are read from the audit group, and older ones from the archive. Each sink has a cursor that marks the
+next record to send.
 
-Invariants: a cursor passes a record only once the sink has it, so a sink gets each record at least once, and in order.
-No sink waits for another sink, and the audit log waits for no sink. Every skip or rewind of a cursor is itself recorded
-in the audit log.
+Invariants:
+* a cursor passes a record only once the sink has it, so a sink gets each record at least once, and in order;
+* no sink waits for another sink, and the audit log waits for no sink;
+* every skip or rewind of a cursor is itself recorded in the audit log.
 """
 
 from __future__ import annotations
@@ -42,9 +43,9 @@ BATCH_BYTES = 256 * KIB
 ROUND_SECONDS = 10.0
 """The worker sends batches to a sink for this long, and then checks whether it should continue."""
 SAVE_SECONDS = 5.0
-"""The minimum interval between saves of a cursor in the control group.
+"""The minimum interval between saves of a cursor in the control Raft group.
 
-The next leader may resend the records that were sent after the last save.
+The audit group's next leader may resend the records that were sent after the last save.
 """
 BACK_OFF_SECONDS_MAX = 60.0
 PAUSED_MS = 60_000
@@ -68,7 +69,7 @@ class _Route(Destination):
 
 
 class SiemExporter:
-    """A worker that starts a background round of sending for each idle sink."""
+    """A worker that starts a sending task for each sink that has none running."""
 
     name = "siem.courier"
     idle_seconds = 1.0
@@ -94,7 +95,8 @@ class SiemExporter:
     def lags(self) -> Iterator[tuple[float, dict[str, str]]]:
         """Yields each sink's lag in seconds.
 
-        While the worker is paused every sink lags, because none has received the audit record of the pause.
+        If an operator pauses this worker, every sink counts as lagging. The pause is itself an audit record, which no
+        sink has received.
         """
         now_ms = self._clock.unix_ms()
         since = {name: route.waiting_since_ms for name, route in self._routes.items()}
@@ -175,9 +177,10 @@ def _has_same_settings(left: Sink, right: Sink) -> bool:
 REWOUND_ACTION = "siem:SinkRewound"
 SKIPPED_ACTION = "siem:SinkSkipped"
 REWIND_MS = HOUR_MS
-"""How far a cursor is rewound after the audit log lost records.
+"""How far back in time a cursor is moved when a recovery has removed records that the sink already received.
 
-Records written after a recovery are newer than the lost records, unless a clock is wrong by more than this.
+The sink must next get every record written since the recovery. Those records have later timestamps than the lost ones,
+unless a clock is wrong. This margin allows for such a clock error.
 """
 
 

@@ -1,4 +1,7 @@
-"""Stores each sink, its cursor and its encrypted secret in one record of the control group."""
+"""Stores SIEM sinks, the external systems that receive the audit log, in the control Raft group.
+
+One record holds a sink's settings, its encrypted secret, and its cursor (the next audit record to send).
+"""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Disaster recovery: backups, restores, drills and runbooks."""
+"""The gRPC services for backup policies, repositories and restores."""

@@ -103,7 +103,7 @@ def build_policy_settings(policy: Policy, schedule: Schedule | None) -> pb.Backu
 
 
 async def describe_policies(dr: DrContext) -> list[pb.BackupPolicyInfo]:
-    """Returns the status of every policy. Raises whatever reading the control group raises."""
+    """Returns the status of every backup policy. Raises whatever reading the control Raft group raises."""
     return [await _describe_policy(dr, kept.name, kept.value) async for kept in policies(dr).each()]
 
 

@@ -1,1 +1,1 @@
-"""Takes backups and archives changes."""
+"""Takes backups, and continuously copies later changes to the backup repository."""

@@ -1,7 +1,7 @@
 """Copies each change to the backup repository soon after it happens, for the backup policies that are continuous.
 
 The copied changes form the policy's archive, which allows point-in-time restores. The archiver runs on the leader of
-the control group. Each policy has its own task, so a slow repository does not delay other policies.
+the control Raft group. Each policy has its own task, so a slow repository does not delay other policies.
 """
 
 from __future__ import annotations
@@ -157,9 +157,10 @@ class Archiver:
             pass
 
     async def _start_automatic_run(self, state: _PolicyTask, name: str, track: PolicyCursor) -> None:
-        """Starts a backup if the archive would not survive a shard split.
+        """Starts a backup that no schedule or operator asked for, in two cases.
 
-        Also starts a backup if the policy has no schedule and its last backup is old.
+        The first is an archive in an older format, which a split of a metadata shard would end. The second is a policy
+        that has no schedule, and whose last backup is older than UNSCHEDULED_MS.
         """
         dr, outdated = self._dr, is_source_outdated(self._dr, track.source)
         is_old = track.last is not None and stamp_ms(track.last.cut) + UNSCHEDULED_MS < dr.clock.unix_ms()
@@ -184,8 +185,9 @@ class Archiver:
 class Shipper:
     """Copies the changes of one continuous policy to its repository.
 
-    A hold makes a shard retain its changelog. A stamp is a timestamp in that changelog. A stream is a set of shards
-    whose changes are archived together, in files called segments.
+    A hold makes a metadata shard retain its changelog. A stamp is a timestamp in that changelog. A stream is a set of
+    shards whose changes are archived together, in files called segments. The control state is the cluster-wide
+    metadata, such as buckets and users.
 
     Invariants:
     * a shard's changelog is trimmed only up to a stamp whose changes and control state are archived. The hold's `since`

@@ -1,7 +1,7 @@
-"""Converts object versions from a shard to their backup format, and copies the blocks that the repository lacks.
+"""Converts object versions from a metadata shard to their backup format, and copies blocks that the repository lacks.
 
-Invariant: a block is reported as unreadable only after its shard confirms that the block is still at the location
-tried. A read may also fail because the block has just moved, and that must not count as data loss.
+Invariant: a block is reported as unreadable only after its shard confirms that the failed read used the block's current
+location. A read may also fail because the block has just moved, and that must not count as data loss.
 """
 
 from __future__ import annotations
@@ -35,7 +35,8 @@ _log = structlog.get_logger("dwd.dr")
 BLOCKS_AT_ONCE = 4
 """The number of blocks that are copied concurrently.
 
-Each block is briefly in memory twice. Including packs, a copier holds about 50 MiB, or 100 MiB for a distant target.
+Each block is briefly in memory twice. With the pack files that collect blocks for upload, a copier uses about 50 MiB.
+For a repository with high latency, it uses about 100 MiB.
 """
 BLOCKS_A_ROUND = 256
 READ_SECONDS = 60.0
@@ -59,9 +60,9 @@ class Copier:
         self._wait_deadline: float | None = None
 
     async def saved(self, images: Sequence[VersionImage]) -> list[SavedChange]:
-        """Copies the data of each version image to the repository, and returns one change record per image.
+        """Copies the data of each object version to the repository, and returns one change record per version.
 
-        The copied blobs are durable after the writer's next flush.
+        The copied data is durable only after the next flush of the `BlobWriter`.
         """
         decrypted = [self._watcher.decrypt_row(image, image.content) if image.content else None for image in images]
         readable = (image for image, row in zip(images, decrypted, strict=True) if row)

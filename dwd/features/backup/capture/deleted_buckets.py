@@ -1,6 +1,7 @@
 """Retains a deleted bucket's encryption key until continuous backups have archived all of the bucket's changes.
 
-The archiver needs the key to decrypt those changes.
+The archiver needs the key to decrypt those changes. Until it has copied them, a changelog hold makes each metadata
+shard retain them.
 
 Invariant: the key is saved after the bucket's last change and before the bucket's metadata row is deleted. The steps of
 bucket deletion guarantee this order, so it does not depend on clocks.

@@ -1,6 +1,6 @@
-"""Makes the archiver save all changes up to a given timestamp immediately.
+"""Makes continuous backup copy all changes up to a given timestamp to its archive immediately.
 
-Otherwise, while nothing changes, the archiver advances the archive only every few minutes.
+Without this, an archive that has no changes to copy is marked as up to date only every few minutes.
 """
 
 from __future__ import annotations
@@ -20,7 +20,10 @@ LOOK_SECONDS = 0.1
 
 
 async def force_flush(dr: DrContext, policy: str, track: PolicyCursor, stamp: Stamp) -> Stamp:
-    """Waits a limited time for the policy's archive to reach a stamp, and returns the stamp that it reached."""
+    """Asks for the policy's archive to be brought up to the timestamp `stamp`, and waits up to WAIT_SECONDS.
+
+    Returns the timestamp that the archive reached.
+    """
     deadline = dr.deadline(WAIT_SECONDS)
     await update_cursor(dr, policy, track.archive, lambda old: replace(old, wanted=max(old.wanted, stamp)))
     while True:
@@ -32,7 +35,10 @@ async def force_flush(dr: DrContext, policy: str, track: PolicyCursor, stamp: St
 
 
 async def force_flush_all(dr: DrContext, repo: str, stamp: Stamp) -> None:
-    """Flushes every archive that this cluster keeps in a repository, unless the stamp is in the future."""
+    """Brings every archive that this cluster keeps in a repository up to the timestamp `stamp`.
+
+    Does nothing if that timestamp is in the future.
+    """
 
     async def flush_policy(policy: str) -> None:
         record = await policy_cursors(dr).find(policy)

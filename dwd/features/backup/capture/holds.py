@@ -1,4 +1,4 @@
-"""Manages a changelog hold, which makes every shard in a scope retain its changes until they are backed up."""
+"""Manages a changelog hold, which makes metadata shards retain their changes until they are backed up."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _STAMP = attrgetter("stamp")
 
 
 def hold_name(policy: str, job: JobId) -> str:
-    """Returns the name of the hold that this job sets for a base backup."""
+    """Returns the name of the hold that this job sets when it takes a base (full) backup."""
     return f"{policy}/{job}"
 
 
@@ -79,9 +79,9 @@ class Hold:
         return stamps
 
     async def take_watermark(self) -> Stamp:
-        """Returns a stamp that separates all acknowledged writes from all future writes.
+        """Returns a timestamp that separates all acknowledged writes from all future writes.
 
-        Each shard has its own clock, so no-op commands are sent until every shard reaches the highest stamp.
+        Each shard has its own clock, so no-op commands are sent until every shard has reached the highest timestamp.
         """
         mark, deadline = TrimHistory(hold=self.name, through=Stamp(0)), self.dr.deadline()
         stamps = await self.send(mark)
@@ -97,7 +97,7 @@ class Hold:
         return cut
 
     async def rows(self) -> dict[GroupId, HoldRow]:
-        """Returns the hold's row from each shard that has one."""
+        """Returns the hold's state from each shard on which the hold is set."""
         by_shard: dict[GroupId, HoldRow] = {}
 
         async def read_shard(shard: GroupId) -> None:
@@ -135,8 +135,9 @@ class Hold:
     async def _read_page(self, shard: GroupId, query: HistoryPage) -> ImagesAnswer:
         """Reads one page of a shard's changelog. Raises Conflict HISTORY_LOST if the changes are no longer complete.
 
-        A change from before a shard split may reference a block that now belongs to another shard. That block is freed
-        when the other shard drops its changelog, so after such a read fails, the hold is checked on all shards.
+        A change from before a shard split may reference a block that now belongs to another shard. If that shard has
+        dropped its changelog, the block may be gone and the read fails. The hold is then checked on all shards, to tell
+        this permanent loss from a temporary failure.
         """
         try:
             return await self.dr.meta.read_group(shard, query, deadline=self.dr.deadline())

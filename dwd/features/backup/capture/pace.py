@@ -10,7 +10,7 @@ from dwd.runtime.pacing import Pacer, TokenBucket
 
 LOOK_SECONDS = 0.25
 BUSY_A_SECOND = 10
-"""The rate of requests and commands at which a backup slows down."""
+"""Clients count as busy from this many requests and metadata writes per second."""
 PACE = 3.0
 _REQUESTS = frozenset({"dwd.gateway.requests", "dwd.rest.requests"})
 
@@ -18,9 +18,8 @@ _REQUESTS = frozenset({"dwd.gateway.requests", "dwd.rest.requests"})
 class Pace:
     """Throttles a backup.
 
-    While clients are busy, the backup pauses three times as long as it worked, so slow nodes pause longer.
-
-    It sees the requests that this node answers, and the commands of the shards that this node has a copy of.
+    With `gives_way`, the backup pauses three times as long as it worked while clients are busy. Client activity is the
+    number of requests that this node answers, plus the Raft commands that its replicas of metadata shards apply.
     """
 
     def __init__(self, dr: DrContext, *, bytes_per_second: int, gives_way: bool) -> None:

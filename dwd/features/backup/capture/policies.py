@@ -18,7 +18,8 @@ from dwd.objects.context import read_current_bucket
 POLICIES_MAX = HOLDS_MAX // 2
 """The maximum number of backup policies.
 
-It is half the limit on changelog holds, because a policy needs a second hold while it takes a new base backup.
+Each policy sets a changelog hold, which makes the metadata shards retain their changes. It needs a second hold during a
+full backup, so the maximum is half the limit on holds.
 """
 HOLD_BYTES_MIN = 1 * MIB
 BYTES_PER_SECOND_MIN = 64 * KIB

@@ -1,7 +1,10 @@
 """Stores each backup policy's progress, called its cursor.
 
-A cursor names the policy's newest backup. It also names the changelog hold that makes the shards retain all changes
-since that backup.
+A cursor names the policy's newest backup. It also names the changelog hold that makes the metadata shards retain all
+changes since that backup.
+
+A run is one backup job. A base backup is a full backup, on which later incremental backups build. An archive holds the
+changes that the archiver copies continuously between backups.
 """
 
 from __future__ import annotations
@@ -28,9 +31,9 @@ _log = structlog.get_logger("dwd.dr")
 TRACK_KIND = "backup.track"
 RUN_KIND = "backup.run"
 ANY_MAP = -1
-"""The `shard_map_epoch` of a source that stays valid through shard splits and merges.
+"""The value of `Source.shard_map_epoch` which means that the hold stays valid through shard splits and merges.
 
-The archive of such a source has a single stream of changes for all shards.
+The archive then has one stream of changes for all shards, instead of one for each shard.
 """
 ALL_SHARDS = 0
 """The number of the stream that all shards share. In release 1.1, each shard had a stream under its own number."""
@@ -44,7 +47,7 @@ class Source:
     scope: Scope = field(default_factory=Scope)
     shard_map_epoch: int = 0
     recoveries: int | None = None
-    """The number of recoveries from quorum loss that the base backup accounts for.
+    """How many times the cluster had recovered from quorum loss when the base backup was taken.
 
     Any further recovery raises an alarm. Release 1.1 does not record this field.
     """
@@ -85,15 +88,18 @@ class PolicyCursor:
     """The size limit of the changelog hold, as last sent to all shards."""
     last: Run | None = None
     archive: int = 0
-    """The archive's folder number, or 0 if nothing is archived. While it is set, only the archiver trims the hold."""
+    """The number of the archive's folder in the repository, or 0 if nothing is archived.
+
+    While it is set, only the archiver may discard changes that the hold retains.
+    """
     trouble: str = ""
     """Why the archiver's last attempt failed."""
     archiver_blocked: bool = False
     """Whether the archiver failed because the target is full or not mounted."""
     blocked: str = ""
-    """Why the target blocked a run. It is cleared when a run succeeds."""
+    """Why a run could not write to the repository, such as a full disk. It is cleared when a run succeeds."""
     pruned_for: JobId | None = None
-    """The last run that has asked for a prune."""
+    """The last run that started a prune job to free space in the repository."""
     wanted: int = 0
     """The timestamp up to which a flush was requested. The archiver advances to it even if nothing has changed."""
     loss: Loss | None = None
@@ -102,7 +108,10 @@ class PolicyCursor:
     While this is set, every run is a base backup, which tries again to read that data.
     """
     control: bytes = b""
-    """The `control_digest` of the newest control state in the repository. Release 1.1 does not record it."""
+    """The digest of the newest control state (buckets, users and settings) in the repository.
+
+    Release 1.1 does not record it.
+    """
     control_changed_unix_ms: int = 0
     """When the cluster's control state was first seen to differ from the digest in `control`."""
 
@@ -132,7 +141,8 @@ def _list_recoveries(dr: DrContext) -> list[Stamp]:
 def is_recovered_since_base(dr: DrContext, track: PolicyCursor) -> bool:
     """Returns whether the cluster recovered from quorum loss after the base backup.
 
-    A base backup by release 1.1 whose job record is gone counts as older than every recovery.
+    Release 1.1 did not count recoveries, so the start time of the backup's job is compared instead. If that job's
+    record is gone, the backup counts as older than every recovery.
     """
     if track.last is None:
         return False
@@ -182,7 +192,7 @@ def shards_of(dr: DrContext, scope: Scope) -> tuple[GroupId, ...]:
 
 
 def live_runs(dr: DrContext, policy: str) -> list[JobId]:
-    """Returns a policy's unfinished runs, oldest first, from the local replica of the control group."""
+    """Returns a policy's unfinished runs, oldest first, from the local replica of the control Raft group."""
     return [row.job for row in runs_of(dr.meta.view.live_jobs(), policy)]
 
 

@@ -41,7 +41,10 @@ AUTHORITY_BYTES_MAX = 16 * KIB
 
 
 class Anchors:
-    """Manages the anchors, as a worker on the audit group's leader. `opened` builds an anchor from its row."""
+    """Manages the anchors. It is also a worker, which runs on the leader of the audit log's Raft group.
+
+    `opened` builds an anchor's client from its name and its stored settings (`AnchorRow`).
+    """
 
     name = "audit.anchor"
     idle_seconds = 30.0
@@ -62,7 +65,7 @@ class Anchors:
         self._waiting_since_ms: dict[str, int | None] = {}
 
     async def rows(self) -> list[Kept[AnchorRow]]:
-        """Returns the current anchors from the control group."""
+        """Reads the current anchors from the control Raft group."""
         return [self._reset_if_restarted(record) async for record in self._records.each()]
 
     def list_cached_anchors(self) -> tuple[Kept[AnchorRow], ...]:
@@ -112,7 +115,7 @@ class Anchors:
             raise Corrupt("audit.anchor_lost", f"the anchor accepted root {kept.value.anchored} but no longer has it")
 
     def lag_readings(self) -> list[tuple[float, dict[str, str]]]:
-        """Returns the readings of ANCHOR_BEHIND, from memory."""
+        """Returns how many seconds each anchor lags behind the audit log, for the ANCHOR_BEHIND gauge. Does no I/O."""
         now, waiting = self._clock.unix_ms(), self._waiting_since_ms if self._reader.leads() else {}
         return [(max(0, now - (since or now)) / 1000, {"anchor": name}) for name, since in waiting.items()]
 
@@ -127,7 +130,10 @@ class Anchors:
         return Progress.IDLE
 
     async def _extend_locks(self, record: Kept[AnchorRow]) -> None:
-        """Applies a longer retention to the roots on a remote, for at most CALL_SECONDS."""
+        """Extends the object locks of the roots on a remote S3 server, after the retention period was raised.
+
+        Stops after CALL_SECONDS, and saves its position for the next call.
+        """
         row, anchor = record.value, self._opened(record.name, record.value)
         if (years := self._years()) > row.years:
             row = replace(row, years=years, relock_at=())

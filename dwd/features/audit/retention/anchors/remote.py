@@ -1,7 +1,7 @@
-"""Anchors Merkle roots by storing each as a locked object on another S3 server.
+"""Stores each Merkle root of the audit log as a locked object on another S3 server, as independent evidence.
 
 The object's key contains the root's number and digest. A rewritten root therefore gets a different key, and listing the
-bucket is enough to learn all anchored roots.
+bucket is enough to learn all stored roots.
 """
 
 from __future__ import annotations

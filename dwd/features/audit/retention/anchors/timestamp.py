@@ -1,6 +1,6 @@
-"""Gets root digests signed by a time-stamping authority.
+"""Has a timestamping authority sign the digests of the audit log's Merkle roots.
 
-The authority stores nothing, so its replies are kept in the audit archive.
+The authority stores nothing, so its replies are kept in the bucket of the audit archive.
 
 Source: RFC 3161, sections 2.4 and 3.4.
 """

@@ -1,6 +1,6 @@
-"""Defines and validates the configuration of SIEM sinks, which the control group stores.
+"""Defines and validates the configuration of SIEM sinks, the external systems that receive the audit log.
 
-Error messages never include a sink's secret.
+The control Raft group stores this configuration. Error messages never include a sink's secret.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ class Cursor:
     previous: bytes = field(default=b"", compare=False)
     """The hash of the record before `next`, if known.
 
-    If the log's record has another hash, a recovery has reused that sequence number.
+    If that record now has a different hash, the log lost the original in a recovery and reused its sequence number.
     """
     taken_ms: int = field(default=0, compare=False)
     """The approximate time at which the record before `next` was appended."""
