@@ -6,7 +6,8 @@ A goal is in one of three states:
     at risk    it would survive that loss once everything is up and repaired, but not now
     kept       it would survive the loss of any one failure domain now
 
-Both data and metadata must survive. An object can be used only while its shard and the control group have a quorum.
+Both data and metadata must survive. An object can be used only while two Raft groups have a quorum: its metadata shard,
+and the control group, which stores the cluster-wide state.
 """
 
 from __future__ import annotations
