@@ -1,4 +1,4 @@
-"""GET, PUT and DELETE of the documents that a bucket keeps: CORS rules, lifecycle rules, logging and tags."""
+"""Handles the requests that get, set and delete a bucket's CORS rules, lifecycle rules, logging settings and tags."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""GET and PUT /bucket?notification: GetBucketNotificationConfiguration, PutBucketNotificationConfiguration."""
+"""Handles the requests that get and set a bucket's event notification rules, at /bucket?notification."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""PUT /bucket/key with x-amz-copy-source: CopyObject. Source: AWS CopyObject."""
+"""Handles CopyObject, which is a PUT /bucket/key with the header x-amz-copy-source. Source: AWS CopyObject."""
 
 from __future__ import annotations
 

@@ -65,7 +65,8 @@ async def handle(exchange: Exchange) -> Reply:
 async def handle_batch(exchange: Exchange) -> Reply:
     """POST /bucket?delete: DeleteObjects. Source: AWS DeleteObjects.
 
-    Keys are deleted a few at a time: each is a separate Raft command, and the log batches them.
+    Up to AT_ONCE keys are deleted concurrently. Each delete is a separate Raft command, and concurrent commands share
+    writes to the Raft log.
     """
     batch = await exchange.parse_body(parse_delete_batch, DOCUMENT_BYTES_MAX)
     # Each key is authorized separately.

@@ -1,4 +1,4 @@
-"""GET /bucket/key: GetObject. Source: AWS GetObject."""
+"""Handles GetObject (GET /bucket/key), which returns an object or a range of it. Source: AWS GetObject."""
 
 from __future__ import annotations
 

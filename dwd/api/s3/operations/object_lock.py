@@ -1,4 +1,4 @@
-"""Object Lock: a bucket's configuration, and the retention and legal hold of an object."""
+"""Handles Object Lock requests: a bucket's lock configuration, and an object's retention and legal hold."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""Handles RestoreObject. Archived objects are always readable, so this only copies data back from a remote tier.
+"""Handles RestoreObject.
+
+Archived objects are always readable in dwd. So a restore only copies back data that was moved to external storage.
 
 Source: AWS RestoreObject, which returns 202 while a copy is being made and 200 if it exists.
 """

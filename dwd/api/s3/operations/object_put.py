@@ -1,4 +1,4 @@
-"""PUT /bucket/key: PutObject. Source: AWS PutObject, "Conditional writes"."""
+"""Handles PutObject (PUT /bucket/key), which stores an object. Source: AWS PutObject, "Conditional writes"."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Reads the metadata, tags, lock and storage class from any request that stores an object."""
+"""Reads the metadata, tags, Object Lock settings, storage class and encryption of a request that stores an object."""
 
 from __future__ import annotations
 
@@ -49,8 +49,9 @@ def make_header_copier(exchange: Exchange) -> Callable[[ObjectHeaders], ObjectHe
 async def read_requested_encryption(exchange: Exchange) -> Encryption | None:
     """Returns the requested encryption. Raises InvalidArgument for invalid headers.
 
-    If the headers are invalid and the write is also forbidden, the access error is raised instead. This is because a
-    policy that requires one algorithm also denies unknown algorithms.
+    If the headers are invalid and the write is also forbidden, PermissionDenied is raised instead. For example, a
+    bucket policy may deny every algorithm except one. A request with an unknown algorithm must then be reported as
+    denied.
     """
     head = exchange.head
     try:

@@ -29,9 +29,10 @@ PIECE_BYTES = 256 * KIB
 STALL_SECONDS = 120.0
 """The timeout for sending or receiving one message between regions, when no wait for the client is involved."""
 BODY_SILENCE_SECONDS = 3_600.0 + STALL_SECONDS
-"""The timeout for the next piece of a forwarded body. It exceeds any `client_idle_seconds`.
+"""The timeout for the next piece of a forwarded body.
 
-The node that the client is connected to enforces its own idle timeout, and then ends the stream.
+It exceeds the largest allowed value of the setting `client_idle_seconds`. So a silent client is timed out first by the
+node that it is connected to, which then ends the stream.
 """
 ANSWER_SECONDS = 900.0
 """The timeout for the reply. Copying a part of 5 GiB takes minutes."""
@@ -109,7 +110,10 @@ class Forwarding:
 
 
 class _ForwardedBody:
-    """A `BodySource` that requests the body only on first read, which defers the client's 100 Continue."""
+    """A `BodySource` for a forwarded request. It asks the forwarding region for the body only on the first read.
+
+    The client therefore gets `100 Continue` only when this region is ready to accept the body.
+    """
 
     ready = False
 

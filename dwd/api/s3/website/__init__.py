@@ -1,1 +1,1 @@
-"""Static websites: their configuration, and the requests to their own domain."""
+"""Serves buckets as static websites under a separate domain, and stores their website configurations."""

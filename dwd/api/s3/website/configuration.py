@@ -111,7 +111,7 @@ def website_document(site: Website) -> bytes:
 
 
 def _escape_url(text: str) -> str:
-    """Escapes only what no URL may contain."""
+    """Percent-encodes the characters that are not allowed in a URL. URL syntax and existing escapes are kept."""
     return encode(re.sub("%(?![0-9A-Fa-f]{2})", "%25", text), keep="/?#[]@:!$&'(),;=%+*")
 
 

@@ -27,7 +27,10 @@ from dwd.objects.s3protocol.encoding import encode
 
 DOCUMENT_BYTES_MAX = 128 * KIB
 _ABSENT = (NotFound, PermissionDenied)
-"""The errors that may mean a missing key. Callers who may not list the bucket get PermissionDenied."""
+"""The errors that may mean a missing key.
+
+For a missing key, a caller who may not list the bucket gets PermissionDenied instead of NotFound.
+"""
 
 
 async def handle_get(exchange: Exchange) -> Reply:
