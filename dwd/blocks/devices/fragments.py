@@ -20,7 +20,7 @@ from dwd.runtime.files import Buffer
 GARBAGE_AGE_SECONDS_MIN = 5.0
 """A lower bound on how long garbage collection waits before it deletes a block."""
 BLOCKS_ASKED_MAX = 4_096
-"""The most blocks in one `held` call, or keys in one `delete` call."""
+"""The maximum number of blocks in one call to `Fragments.held`, or of keys in one call to `Fragments.delete`."""
 
 
 class Purpose(IntEnum):
@@ -34,7 +34,10 @@ class Purpose(IntEnum):
 
 @frozen(kw_only=False)
 class CopyKey:
-    """Identifies one stored copy of a fragment. `copy` comes from `held`, and changes on every rewrite."""
+    """Identifies one stored copy of a fragment.
+
+    `copy` is the number that `Fragments.held` reports for the fragment. It changes whenever the fragment is rewritten.
+    """
 
     key: FragmentKey
     copy: int
@@ -42,7 +45,10 @@ class CopyKey:
 
 @frozen
 class PutFragment:
-    """A fragment to write, with its encoded header in `head`. Repair writes may use the device's reserve."""
+    """A fragment to write, with its encoded header in `head`.
+
+    Repair writes may use some of the free space that the device keeps in reserve. Client writes may not.
+    """
 
     device: DeviceId
     key: FragmentKey

@@ -1,4 +1,4 @@
-"""Lists and optionally verifies a device's fragments of given blocks."""
+"""Lists the fragments that a device stores for a set of blocks, and optionally verifies their checksums."""
 
 from __future__ import annotations
 
@@ -15,9 +15,10 @@ Get = Callable[[FragmentKey, int, int], Awaitable[Fetched]]
 
 
 async def list_held_fragments(volumes: Volumes, blocks: Sequence[BlockId], get: Get | None) -> tuple[HeldFragment, ...]:
-    """Returns the blocks' indexed fragments, and verifies each one if `get` is given.
+    """Returns the fragments of `blocks` that the device's index lists.
 
-    Raises whatever `get` raises, except Corrupt and NotFound.
+    If the read function `get` is given, each fragment is also read and verified. Raises whatever `get` raises, except
+    Corrupt and NotFound.
     """
     fragments = [
         HeldFragment(key=FragmentKey(block, index), length=place.length, copy=place.copy_id)
@@ -28,7 +29,7 @@ async def list_held_fragments(volumes: Volumes, blocks: Sequence[BlockId], get: 
 
 
 async def verify_fragment(held: HeldFragment, get: Get) -> HeldFragment:
-    """Reads the whole fragment, and returns `held` with `sound` set to the result."""
+    """Reads the whole fragment. Returns a copy of `held` whose `sound` field says whether the fragment is intact."""
     try:
         _ = await get(held.key, 0, held.length)
     except (Corrupt, NotFound):

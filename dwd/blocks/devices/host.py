@@ -31,7 +31,11 @@ _log = structlog.get_logger("dwd.node")
 
 
 class DeviceHost:
-    """Hosts local devices. Its owner must run `upkeep` and `scrub`, set `scrub_days`, and call `close`."""
+    """Hosts local devices.
+
+    The caller must run the workers in `upkeep` and `scrub`, and call `close` at the end. It must also set `scrub_days`
+    to a function that returns the scrub period.
+    """
 
     def __init__(self, fragments: LocalFragments, files: Files, clock: Clock) -> None:
         self._files, self._clock = files, clock
@@ -80,7 +84,7 @@ class DeviceHost:
 
 
 def _log_failure(device: DeviceId, error: DwError) -> None:
-    """Logs a device failure. `AnnounceWorker` separately reports it to the control group."""
+    """Logs a device failure. `AnnounceWorker` separately reports it to the control Raft group."""
     _log.error("device failed", device=hex_id(device), code=error.code, error=error.message)
 
 

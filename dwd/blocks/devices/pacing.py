@@ -32,14 +32,14 @@ FLOOR_BYTES = 2 * MIB
 LOOK_SECONDS = 0.25
 """How often the rate is adjusted."""
 WINDOW_SECONDS = 2.0
-"""The window for client latency samples. Clients count as idle if it is empty."""
+"""How long a client latency sample counts. Without a sample in this time, clients count as idle."""
 SAMPLES_MAX = 512
 SAMPLES_MIN = 8
 """The fewest samples that give a meaningful percentile."""
 SLOWER_FACTOR = 2.0
 """The factor by which repair may increase client latency."""
 SLOW_SECONDS_MIN = 0.01
-"""The client latency below which repair is never slowed down for latency."""
+"""The client latency that is always acceptable. Below it, client latency never slows repair down."""
 LAG_SECONDS = 0.1
 """The event loop lag above which the node counts as overloaded, so that repair slows down."""
 CALM_LOOKS = 4
@@ -56,7 +56,7 @@ The step is small because all devices speed up together, and the p99 latency rea
 SHRINK = 0.6
 URGENT_SHARE = 0.25
 URGENT_FACTOR = 4.0
-"""The multiplier for urgent repairs when an operator has fixed the rate."""
+"""The rate of urgent repairs as a multiple of the normal rate, when an operator has fixed that rate."""
 
 
 class DevicePacer:
@@ -136,8 +136,8 @@ class DevicePacer:
 class Pacing:
     """Holds the repair throttles of a node's devices.
 
-    `fixed` is an operator's rate in bytes per second per device, or None to use feedback. `lag` returns the event
-    loop's lag in seconds.
+    `fixed` is a rate that an operator has set, in bytes per second per device. If it is None, the rate adapts to client
+    latency. `lag` returns the event loop's lag in seconds.
     """
 
     def __init__(self, clock: Clock, *, ceiling: float = CEILING_BYTES, lag: Callable[[], float] = lambda: 0.0) -> None:

@@ -1,4 +1,7 @@
-"""The interfaces to a node's own devices, which run in the daemon or in separate processes."""
+"""Defines the interfaces to a node's own storage devices.
+
+The code that serves a device runs either in the daemon or in a separate process.
+"""
 
 from __future__ import annotations
 
@@ -34,11 +37,15 @@ class DeviceService(Fragments, Purging, Protocol):
     async def aged(
         self, device: DeviceId, after: FragmentKey, limit: int, before: Stamp
     ) -> list[tuple[CopyKey, Owner | None]]:
-        """Lists up to `limit` fragments past `after` whose blocks are older than `before`, with their owners."""
+        """Lists up to `limit` fragments whose blocks were created before the timestamp `before`.
+
+        The listing starts after the key `after`. Each fragment comes with its block's owner, or None if that is
+        unreadable.
+        """
         ...
 
     async def raise_fence(self, device: DeviceId, epoch: LayoutEpoch) -> None:
-        """Makes the device reject writes that use a layout older than `epoch`."""
+        """Makes the device reject writes that use a layout (block placement table) older than the version `epoch`."""
         ...
 
     async def stats(self, *, recount: bool = True) -> tuple[DeviceStats, ...]: ...

@@ -1,11 +1,12 @@
-"""Erases the deleted fragments of given buckets from a device, by compacting the volumes that contain them.
+"""Erases the deleted fragments of given buckets from a device, by compacting the volumes (files) that contain them.
 
 This operation is called a purge. It starts when a caller first asks for its progress, and the "blocks.compaction"
 worker runs it. Its position is saved on the device, so the scan of a large device resumes after a restart.
 
 A purge also detects orphans in those buckets, but does not delete them. An orphan is a fragment whose block has no row
-in any metadata shard. An interrupted rewrite or profile change can leave orphans. During an ordinary write or delete, a
-block also briefly has no row. A fragment therefore counts as an orphan only if its row stays absent for some time.
+in any metadata shard. An interrupted rewrite or change of erasure-coding profile can leave orphans. During an ordinary
+write or delete, a block also briefly has no row. A fragment therefore counts as an orphan only if its row stays absent
+for SETTLE_SECONDS.
 """
 
 from __future__ import annotations
@@ -79,7 +80,8 @@ class _Position:
 class Purge:
     """Erases the given buckets' deleted fragments from one device.
 
-    It searches for orphans before it scans the volumes. The scan thus also covers fragments deleted during the search.
+    It first searches for orphans, and then scans the volumes for deleted fragments. In this order, the scan also finds
+    the fragments that were deleted during the search.
     """
 
     def __init__(self, device: Device, buckets: frozenset[str], clock: Clock, order: int | None = None) -> None:
@@ -123,7 +125,7 @@ class Purge:
 
 
 class Purges:
-    """The purges of this node's devices. `on_order` is called for each new one."""
+    """The purges of this node's devices. The callback `on_order` is called whenever a new purge is requested."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -185,7 +187,10 @@ class BlockRows(Protocol):
 async def list_with_owners(
     device: Device, after: FragmentKey, limit: int, before: Stamp
 ) -> list[tuple[CopyKey, Owner | None]]:
-    """Lists fragments past `after` whose blocks are older than `before`, with their owners if readable."""
+    """Lists up to `limit` fragments whose blocks were created before the timestamp `before`.
+
+    The listing starts after the key `after`. Each fragment comes with its block's owner, or None if that is unreadable.
+    """
     volumes = device.volumes
     await volumes.flush()
     page = await volumes.run(lambda: volumes.index.page(after, limit, before.to_bytes(8)))

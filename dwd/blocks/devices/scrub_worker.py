@@ -1,7 +1,8 @@
-"""Scrubs this node's devices on schedule, at the rate needed to finish each pass in time.
+"""Scrubs this node's devices on schedule, at the rate needed to finish each pass over a device in time.
 
-Scrubbing slows down when client latency rises (dwd.blocks.devices.pacing). A pass that an operator requested runs as
-fast as that throttle allows. The operator can also ask for full speed, which bypasses the throttle.
+Scrubbing shares the throttle of repair, which slows down when client latency rises (dwd.blocks.devices.pacing). A pass
+that an operator requested runs as fast as that throttle allows. The operator can also ask for full speed, which
+bypasses the throttle.
 """
 
 from __future__ import annotations
@@ -33,7 +34,8 @@ _READ = metrics.counter(
 def compute_idle_sleep_seconds(period_days: float) -> float:
     """Returns how long the scrub worker sleeps between runs on an idle node.
 
-    The interval is short enough that the worker can make up for all missed reading, so no pass ends late.
+    After a sleep, the worker catches up on at most CREDIT_SECONDS_MAX of missed reading. The sleep is shorter than
+    that, so no pass ends late.
     """
     return min(CREDIT_SECONDS_MAX / 2, period_days * DAY_SECONDS / 1_000)
 
@@ -106,7 +108,7 @@ class ScrubWorker:
         return scrub
 
     async def _scrub_if_due(self, device: Device) -> bool:
-        """Scrubs one piece if it is due. Returns whether more is due immediately."""
+        """Scrubs the device's next few megabytes if they are due. Returns whether more is due immediately."""
         scrub, now_ms = await self._load_scrub(device), self._clock.unix_ms()
         if not scrub.state.current.running:
             has_data = await scrub.device.volumes.run(scrub.device.volumes.index.holds_anything)
@@ -126,7 +128,7 @@ class ScrubWorker:
         return scrub.state.current.running and (bool(current.order) or self._refill_credit(scrub) > 0)
 
     def _refill_credit(self, scrub: DeviceScrub) -> float:
-        """Returns how many bytes may be read now. It is negative after a piece that exceeded the allowance."""
+        """Updates and returns the bytes that the scrub may read now. This is negative if the last read exceeded it."""
         now = self._clock.monotonic()
         credit, updated_at = self._credit.get(scrub.device.id, (0.0, now))
         rate = compute_scrub_rate(scrub.state.current, self._clock.unix_ms(), self.period_days)

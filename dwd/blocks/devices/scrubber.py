@@ -1,9 +1,9 @@
-"""Reads and verifies every fragment on a device, to find corruption before a client needs the data.
+"""Scrubs a device: reads and verifies every fragment, to find corruption before a client needs the data.
 
-Fragments are read in disk order. Each fragment is dropped from the page cache before and after it is read. The scrub
-thus verifies the disk itself, and does not evict clients' cached data. Every page is checked against its checksum, and
-every header against the index. Corrupt fragments are queued in `BadFragments`. An inconsistent index is rebuilt from
-the volumes.
+One complete scrub is called a pass. Fragments are read in disk order. Each fragment is dropped from the page cache
+before and after it is read. The scrub thus verifies the disk itself, and does not evict clients' cached data. Every
+page is checked against its checksum, and every header against the device's fragment index. Corrupt fragments are queued
+in `BadFragments`. An inconsistent index is rebuilt from the volumes, the files that hold the fragments.
 
 Compaction may move a fragment to a position that the running scrub will not visit. Compaction verifies every fragment
 that it moves, so no fragment goes unchecked.
@@ -117,7 +117,8 @@ class DeviceScrub:
     def _record_progress(self, piece: _Piece, current: Pass, live_bytes: int, seconds: float) -> None:
         """Adds one step's results to the pass.
 
-        The pass's total follows `live_bytes`, so scrubbing speeds up as the device fills.
+        The pass's `total_bytes` is raised to `live_bytes`, the data now on the device. The scrub rate is computed from
+        that total, so scrubbing speeds up as the device fills.
         """
         done = current.done_bytes + piece.size
         self.state = replace(

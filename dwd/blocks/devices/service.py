@@ -95,8 +95,8 @@ class LocalFragments:
     async def put_many(self, fragments: Sequence[PutFragment], *, deadline: float) -> list[DwError | None]:
         """Writes fragments that share a device and purpose. Returns an error or None for each fragment.
 
-        If the combined append is refused, each fragment is retried alone. A fragment with a retired layout therefore
-        does not fail the others. Raises Unavailable.
+        If the combined write is refused, each fragment is retried alone. So a fragment that is refused, for example
+        because its placement is outdated, does not fail the others. Raises Unavailable.
         """
         device, purpose = self._device(fragments[0].device), fragments[0].purpose
         size = sum(len(fragment.content) for fragment in fragments)
@@ -216,7 +216,7 @@ class LocalFragments:
 
     @asynccontextmanager
     async def reserve_memory(self, device: DeviceId, size: int) -> AsyncIterator[None]:
-        """Reserves memory for the next piece that a worker reads from a device. Raises Busy."""
+        """Reserves `size` bytes of memory for a background worker's next read from a device. Raises Busy."""
         deadline = self.background.deadline_after(PIECE_SECONDS)
         async with self.background.hold(size, deadline=deadline, line=device, lend_after=HUNG_SECONDS):
             yield

@@ -1,4 +1,4 @@
-"""Tracks a device's free space, its reserve, and how long it has been full."""
+"""Tracks a device's free space, the part of it that clients may not use, and how long the device has been full."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ _log = structlog.get_logger("dwd.blocks")
 
 
 class Space:
-    """A device's last measured space, in bytes. Times are monotonic. `sizes` derives reserves from the total."""
+    """A device's last measured space, in bytes. Times are monotonic seconds.
+
+    `sizes` computes how much free space to keep in reserve, given the file system's total size.
+    """
 
     def __init__(self, device: DeviceId, sizes: Callable[[int], Sizes]) -> None:
         self.available = 0

@@ -1,4 +1,8 @@
-"""Background workers that flush indexes and compact sparse volumes, more aggressively when space is low."""
+"""Background workers that flush each device's fragment index and compact its volumes.
+
+A volume is an append-only file of fragments. It is sparse if much of its data has been deleted. Compaction copies the
+live fragments out of a sparse volume, and is more aggressive when space is low.
+"""
 
 from __future__ import annotations
 
@@ -68,13 +72,16 @@ class _DeviceCompaction:
     settled_share: float = 0.0
     """A lower bound on the share of live data in each volume. It is valid while the device stays idle."""
     is_urgent: bool = False
-    """Whether the device is near its reserve, ran out of space while compacting, or has a waiting purge."""
+    """Whether the device needs frequent polling.
+
+    It does if it is low on free space, if compaction ran out of space, or if a purge is waiting.
+    """
 
 
 class CompactionWorker:
-    """Compacts volumes that are sparse or selected by a purge, a few megabytes at a time.
+    """Compacts volumes a few megabytes at a time, and reports unreadable fragments to `on_bad`.
 
-    It reports unreadable fragments to `on_bad`.
+    It compacts sparse volumes, and volumes selected by a purge, which erases the deleted data of given buckets.
     """
 
     name = "blocks.compaction"

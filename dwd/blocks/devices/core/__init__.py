@@ -1,1 +1,1 @@
-"""Schedules the scrubs of a device. Pure: no I/O, clock or randomness."""
+"""Computes when and how fast a device is scrubbed. The code uses no I/O, clock or randomness."""

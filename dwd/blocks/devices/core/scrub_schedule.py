@@ -31,8 +31,8 @@ HURRY_MAX = 20.0
 class Pass:
     """One scrub of a whole device. Times are Unix milliseconds, or 0 if not reached yet.
 
-    `segment` and `offset` are the resume position, and `found` counts bad fragments. `order` names the job that
-    requested the pass.
+    The scrub resumes at `offset` in the data file numbered `segment`. `found` counts bad fragments. `order` names the
+    job that requested the pass, and is empty for a scheduled pass.
     """
 
     number: int = 0
@@ -83,7 +83,11 @@ class ScrubState:
 
 
 def compute_scrub_rate(current: Pass, now_ms: int, days: float) -> float:
-    """Returns the bytes per second needed to finish in time, between the usual rate and HURRY_MAX times that."""
+    """Returns the bytes per second needed to finish the pass within its period of `days`.
+
+    The usual rate spreads the whole pass evenly over the period. The result is between that rate and HURRY_MAX times
+    that rate.
+    """
     period = days * DAY_SECONDS
     usual = max(1, current.total_bytes) / period
     left = period - (now_ms - current.began_ms) / 1000

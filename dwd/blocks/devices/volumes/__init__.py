@@ -1,1 +1,1 @@
-"""Stores one device's fragments in append-only volumes, with an index that can be rebuilt from them."""
+"""Stores one device's fragments in append-only files (volumes), with an index that can be rebuilt from them."""

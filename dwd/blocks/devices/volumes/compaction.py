@@ -1,13 +1,14 @@
 """Reclaims space by copying a sparse volume's live fragments to the newest volume, then deleting the sparse one.
 
-A volume is sparse if less than half of it is live. Fuller volumes are compacted too if a tenth of the device's data is
-dead, or if free space is low (`dwd.blocks.devices.volumes.sizes`). If the newest volume needs compacting, it is first
-sealed, so that appends go to a new volume.
+A volume is an append-only file of fragments. It is sparse if less than half of it is live. Fuller volumes are compacted
+too if a tenth of the device's data is dead, or if free space is low (`dwd.blocks.devices.volumes.sizes`). If the newest
+volume needs compacting, it is first sealed, so that appends go to a new volume.
 
 The copies are ordinary appends, and never undo a concurrent delete or overwrite. Tombstones are also copied while an
 older volume may still hold the deleted fragments. An unreadable fragment is reported and dropped, so that repair
 rebuilds it.
-Invariant: a volume is removed only when the index no longer references it.
+
+Invariant: a volume is removed only when the device's fragment index no longer references it.
 """
 
 from __future__ import annotations
@@ -64,9 +65,11 @@ class _Piece:
 async def choose_sparse_volume(
     volumes: Volumes, *, live_share_min: float = LIVE_SHARE, is_quiet: bool = False
 ) -> int | None:
-    """Returns the volume to compact next, if any. It opens no volume. Raises whatever an append raises.
+    """Returns the number of the volume to compact next, if any, without reading any volume.
 
-    The newest volume is considered only if the device `is_quiet`, or if `live_share_min` shows that space is short.
+    The newest volume is considered only if the device has had no recent writes (`is_quiet`), or if space is low. A
+    `live_share_min` above LIVE_SHARE indicates low space. The newest volume may be sealed, so this function raises
+    whatever an append raises.
     """
     tail = volumes.tail  # the flush covers at least this much
     await volumes.flush()
@@ -84,7 +87,7 @@ async def choose_sparse_volume(
 def _measure_volumes(volumes: Volumes, tail: Tail) -> dict[int, tuple[int, int]]:
     """Returns the live and the written bytes of each volume.
 
-    An older volume without any live data is reported with one written byte.
+    The written bytes are at least 1, so that the caller can divide by them even for a volume without live data.
     """
     uses, sizes = volumes.index.get_usage(), dict[int, tuple[int, int]]()
     for segment in volumes.list_segments():
