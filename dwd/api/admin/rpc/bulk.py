@@ -28,7 +28,7 @@ from dwd.runtime.concurrency import map_concurrent
 V = TypeVar("V")
 
 AT_ONCE = 64
-"""How many objects of one call are processed concurrently. They share commits and blocks."""
+"""How many objects of one call are processed concurrently. Concurrent writes can share commits and data blocks."""
 OWN_UPLOAD = "dwd-cp"
 """The user metadata key that marks the multipart uploads of this service.
 

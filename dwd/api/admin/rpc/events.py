@@ -54,9 +54,9 @@ _BY_SUBJECT = {
 KINDS = frozenset(
     {*_BY_SUBJECT, *(f"{subject}.{word}" for subject, words in _BY_SUBJECT.items() for word in words.split())}
 )
-"""The event kinds of this release, and their prefixes.
+"""The event kinds that this release records, such as "node.down", and their prefixes, such as "node".
 
-A filter on any other kind is refused, unless the history holds an event of that kind.
+A filter on any other kind is accepted only if a stored event has that kind.
 """
 LIST_DEFAULT = 100
 _WHOLE_ID = re.compile(r"[0-9a-f]{16}")
@@ -152,7 +152,10 @@ def validate_event_kinds(kinds: Sequence[str]) -> tuple[str, ...]:
 
 
 def _list_subjects(request: pb.ListEventsRequest, topology: Topology) -> Iterator[str]:
-    """Yields the subjects to filter by, most selective first, because the search uses the first one."""
+    """Yields the subjects, such as a job or a node, that the listed events must be about.
+
+    The most selective subject comes first, because the query searches by the first subject.
+    """
     if request.job:
         yield subjects.job(parse_job_name(request.job))
     if request.device:

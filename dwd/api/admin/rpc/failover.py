@@ -1,4 +1,7 @@
-"""The Failovers service, which converts messages and delegates to `dwd.regions.failover`."""
+"""The Failovers service, which shows the health of regions, lists past failovers and configures automatic failover.
+
+It converts gRPC messages, and delegates the work to `dwd.regions.failover`.
+"""
 
 from __future__ import annotations
 

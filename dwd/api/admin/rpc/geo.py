@@ -1,4 +1,8 @@
-"""The Geo service, which covers replication lag, dead letters, region comparison and bandwidth limits."""
+"""The Geo service, with which operators monitor and control replication between regions.
+
+It reports replication lag, compares the objects of two regions, and sets bandwidth limits. It also lists and retries
+dead letters, which are changes that another region has refused.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +38,7 @@ from dwd.runtime.concurrency import map_concurrent
 
 LISTED_MAX = 1_000
 _NEXT = re.compile(r"([0-9]{1,3}):([0-9]{1,4}):(.*)")
-"""Matches a continuation token: a region number, a hash tree leaf and a bucket."""
+"""Matches the continuation token of a region comparison: a region number, a Merkle tree leaf and a bucket name."""
 _STATES = {Delivery.ACKNOWLEDGED: "arrived", Delivery.UNDER_WAY: Cause.UNDER_WAY, Delivery.PARKED: Cause.REFUSED}
 
 
@@ -309,7 +313,8 @@ async def _classify_reachable_link(
 async def _find_blocker(context: AdminContext, backlog: Backlog) -> str:
     """Returns why a replication backlog is stuck, or "" if no reason is known.
 
-    Only the sender knows of failed batches, while the shards store the failures of single versions. Both are checked.
+    It checks two sources. This node's replication sender knows which batches have failed. The metadata shards store the
+    failures of individual object versions.
     """
     meta, bucket = context.meta, backlog.bucket
     if not meta.view.shared_bucket_id(bucket):

@@ -1,4 +1,4 @@
-"""Serves the registered services over gRPC. Each servicer is loaded lazily, on its first admitted call."""
+"""Serves the admin API's services over gRPC. Each servicer is loaded when its first call passes the access checks."""
 
 from __future__ import annotations
 

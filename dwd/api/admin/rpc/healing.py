@@ -34,7 +34,7 @@ from dwd.pb.admin.v1 import heal_pb2_grpc
 
 Reply = TypeVar("Reply")
 PARKED_SHOWN_MAX = 20
-"""The most deferred repairs listed, both per node and in total."""
+"""The most deferred repairs that a status reply lists. It limits each node's reply, and also the combined reply."""
 AUTO = "auto"
 
 
@@ -235,8 +235,8 @@ _DEVICE_SUMMED = ("out_fragments", "out_bytes", "in_fragments", "in_bytes", "pac
 def _unknown(shards: Iterable[GroupId], nodes: Iterable[pb.HealNode]) -> list[GroupId]:
     """Returns the shards that no node has reported on.
 
-    Nodes on an older release report only how many shards they lead. If those counts cover all unreported shards, the
-    result is empty.
+    Nodes on an older release report how many shards they lead, but not which. If they lead at least as many shards as
+    are unreported, this function assumes that they lead those shards, and returns an empty list.
     """
     nodes = list(nodes)
     led = {group for node in nodes for group in node.shards}

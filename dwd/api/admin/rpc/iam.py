@@ -1,4 +1,4 @@
-"""The Iam service: named policies, groups, roles and OIDC providers."""
+"""The Iam service, which manages named policies, groups, roles and OIDC providers."""
 
 from __future__ import annotations
 
@@ -203,9 +203,10 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
     async def _build_link_edits(
         self, kind: Entity, reference: str, added: Sequence[str], removed: Sequence[str] = ()
     ) -> list[entities.IamEdit]:
-        """Returns the edits that add and remove a reference.
+        """Returns the edits that add `reference` to the entities in `added`, and remove it from those in `removed`.
 
-        Raises NotFound if a reference to remove is absent, so that a typo is not mistaken for a revocation.
+        A reference links an entity to a policy, group or role. Raises NotFound if an entity in `removed` does not have
+        the reference, so that a typo is not mistaken for a successful revocation.
         """
         if removed:
             await self._refresh_view()

@@ -1,7 +1,8 @@
 """Calls this node's admin API in process, for the console, the REST API, runbooks and self-tests.
 
-Invariants, which also hold over gRPC: a call is authorized before its fields are validated. The audit record of a
-denied call describes what was requested.
+Invariants, which also hold for calls over gRPC:
+* A call is authorized before its fields are validated.
+* Even if a call is denied, its audit record describes what was requested.
 """
 
 from __future__ import annotations
@@ -46,15 +47,16 @@ class AdminInvoker:
     servicers: Servicers
     middleware: Middleware
     ensure_fresh: Callable[[], Awaitable[None]] | None = None
-    """Checks that the local replica of the control group is up to date, and raises Unavailable if not.
+    """Checks that the local replica of the control Raft group is up to date, and raises Unavailable if not.
 
     If the field is None, the check is skipped.
     """
 
     async def authorize(self, request: Request, role: Role, message: Callable[[], Message]) -> None:
-        """Checks that the role may call the method, and that the control group's local replica is fresh.
+        """Checks that the role may call the method, and that the control group's local replica is up to date.
 
-        Code that calls this method directly must finish `request` itself.
+        It does not pass the outcome to the middleware. Code that calls this method directly must do that itself, so
+        that `request` is recorded.
         """
         method = PREFIX + request.action
         try:

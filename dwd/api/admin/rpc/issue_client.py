@@ -17,7 +17,10 @@ ISSUE_SECONDS = 30.0
 
 @frozen
 class OperatorGrant:
-    """An operator's new credentials. `certificate` and `authority` are PEM; `nodes` are entries of cluster.json."""
+    """An operator's new credentials. `certificate` and `authority` are PEM.
+
+    `nodes` holds each node's ID, name and addresses, in the form that the operator's cluster.json file uses.
+    """
 
     name: str
     role: str

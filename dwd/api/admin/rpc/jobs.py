@@ -1,4 +1,7 @@
-"""The Jobs service, which converts messages and delegates to `dwd.meta.jobs.store`."""
+"""The Jobs service, which plans, starts, lists, watches, pauses and cancels long-running background jobs.
+
+It converts gRPC messages, and delegates the work to `dwd.meta.jobs.store`.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +36,8 @@ LIST_DEFAULT = 100
 OPERATORS = frozenset({PeerKind.OPERATOR.value, PeerKind.BEARER.value})
 """The prefixes of caller names that identify a person.
 
-If the requested job already exists, the reply of StartJob says who started it, provided that was a person.
+StartJob may find that someone else has already started the requested job. Its reply names that caller only if the name
+has one of these prefixes.
 """
 
 

@@ -1,4 +1,7 @@
-"""The Keys service, which converts messages and delegates to `dwd.api.admin.keys`."""
+"""The Keys service, which manages encryption keys, and the encryption and compression settings of buckets.
+
+It converts gRPC messages, and delegates the work to `dwd.api.admin.keys`.
+"""
 
 from __future__ import annotations
 

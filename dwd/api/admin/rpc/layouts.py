@@ -1,4 +1,7 @@
-"""The Layouts service, which converts messages and delegates to `dwd.api.admin.layouts`."""
+"""The Layouts service, which shows, plans and applies layouts. A layout is the map that assigns blocks to devices.
+
+The service converts gRPC messages, and delegates the work to `dwd.api.admin.layouts`.
+"""
 
 from __future__ import annotations
 

@@ -56,7 +56,8 @@ async def run_on_leader(
 async def find_group_leader(context: AdminContext, group: GroupId, *, search: bool) -> NodeId:
     """Returns the group's leader, or 0 if none is known.
 
-    If this node knows no leader and `search` is set, it asks all nodes. That raises NotFound for an unknown group.
+    If this node knows no leader and `search` is set, it asks all nodes. It then raises NotFound if no node knows the
+    group.
     """
     known = context.host.leader_node(group)
     if known or not search:

@@ -27,13 +27,17 @@ COMING_MAX = 1_000
 
 @frozen
 class QuotaView:
-    """A quota and its usage, which includes all versions and the bytes of conflict records."""
+    """A quota and its usage.
+
+    The usage includes all object versions. It also includes the bytes of versions that are kept because of a write
+    conflict between regions.
+    """
 
     quota: Quota
     bytes: int
     objects: int
     uncounted: int = 0
-    """The number of buckets left out because their regions did not respond."""
+    """The number of buckets that are missing from the usage, because their regions did not respond."""
     also_over_all_regions: bool = False
 
 

@@ -1,8 +1,10 @@
 """Handles operators' changes to the membership of a Raft group.
 
-The group's leader validates a change. The control group stores the result as a pin: a fixed member list that overrides
-automatic membership. A background worker then changes the group step by step until it matches the pin. Only that worker
-changes members, so it never conflicts with an operator (see `dwd.meta.core.pins`).
+The group's leader validates a change. The result is a pin: a fixed member list that overrides automatic membership. The
+pin is stored in the control group, which is the Raft group for cluster-wide state.
+
+A background worker then changes the group step by step until it matches the pin. An operator's request never changes
+the members directly, so it cannot race with that worker (see `dwd.meta.core.pins`).
 """
 
 from __future__ import annotations

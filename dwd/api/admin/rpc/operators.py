@@ -1,4 +1,7 @@
-"""The Operators service, which converts messages and delegates to `dwd.api.admin.operators`."""
+"""The Operators service, which adds, lists and revokes operators, and issues their certificates.
+
+It converts gRPC messages, and delegates the work to `dwd.api.admin.operators`.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The Placement service: which devices hold the fragments of an object."""
+"""The Placement service, which shows the devices that hold the fragments of an object."""
 
 from __future__ import annotations
 

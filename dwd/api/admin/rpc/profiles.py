@@ -1,4 +1,7 @@
-"""The Profiles service, which converts messages and delegates to `dwd.api.admin.profiles`."""
+"""The Profiles service, which lists redundancy profiles such as rs-4-2, and explains which one a bucket gets.
+
+It converts gRPC messages, and delegates the work to `dwd.api.admin.profiles`.
+"""
 
 from __future__ import annotations
 

@@ -37,7 +37,11 @@ def report_local_protection(context: AdminContext) -> pb.StoredProtection:
 
 
 def sum_protection(reports: Sequence[pb.StoredProtection]) -> pb.StoredProtection:
-    """Combines the nodes' reports. Failure tolerances are omitted during a recount, when they may be too high."""
+    """Combines the nodes' reports.
+
+    The failure tolerances are omitted while any node is counting its blocks again, because the old counts may overstate
+    them.
+    """
     epochs = {report.layout_epoch for report in reports}
     buckets = {bucket for report in reports for bucket in report.unconverted_buckets}
     total = pb.StoredProtection(
@@ -57,7 +61,8 @@ def sum_protection(reports: Sequence[pb.StoredProtection]) -> pb.StoredProtectio
 def add_protection(reply: pb.ClusterStatusReply, answers: Collection[pb.NodeStatusReply]) -> None:
     """Adds the failure tolerance of stored blocks to the cluster status.
 
-    Nothing is added while a shard's blocks have not been counted, or while a node runs release 1.2.
+    Nothing is added until the blocks of every shard have been counted. Nothing is added either while a node runs
+    release 1.2, which does not report this figure.
     """
     redundancy = reply.redundancy
     if not redundancy.HasField("blocks_degraded") or not all(
@@ -74,7 +79,7 @@ def add_protection(reply: pb.ClusterStatusReply, answers: Collection[pb.NodeStat
 
 
 def add_capacity(context: AdminContext, reply: pb.ClusterStatusReply) -> None:
-    """Adds the usable capacity under the default profile, unless too few devices reported their space."""
+    """Adds the usable capacity under the default redundancy profile, unless too few devices reported their space."""
     layout, settings = _find_layout(context), context.meta.view.topology()
     if layout is None:
         return
@@ -104,7 +109,7 @@ def _divide_free_space(infos: Mapping[DeviceId, pb.DeviceInfo]) -> dict[DeviceId
 
 
 def _is_outdated(context: AdminContext, layout: Layout) -> bool:
-    """Returns whether the layout is about to be replaced, because devices were added or removed."""
+    """Returns whether the layout, which maps blocks to devices, is about to be replaced because the devices changed."""
     members = set(layout_devices(list(context.topology.devices().values())))
     return (
         bool(members)

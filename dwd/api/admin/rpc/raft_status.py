@@ -48,9 +48,10 @@ async def fetch_raft_status(context: AdminContext, groups: Collection[GroupId], 
 async def count_missing_groups(
     context: AdminContext, groups: frozenset[GroupId], nodes: Iterable[NodeId]
 ) -> tuple[int, bool]:
-    """Counts the `groups` for which none of `nodes` reports a replica. It does not wake hibernating groups.
+    """Counts the `groups` for which none of `nodes` reports a replica.
 
-    Also returns whether a node that did not respond might have a replica of a missing group.
+    Also returns whether a node that did not respond might have a replica of a missing group. Idle groups that have
+    paused their heartbeats (hibernating groups) stay paused.
     """
     targets = set(nodes)
     answers = await _ask(context, groups, targets) if groups else {}
@@ -75,7 +76,8 @@ def get_local_raft_status(context: AdminContext, groups: Collection[GroupId]) ->
 def _add_pending_changes(replica: pb.RaftReplica, status: GroupStatus, topology: Topology) -> None:
     """Adds the group's membership mode and pending membership changes to `replica`.
 
-    If the stored member list (the pin) is corrupt, the error is reported in the reply instead of raised.
+    The mode is "pinned" if an operator has stored a fixed member list, and "auto" otherwise. If that list is corrupt,
+    the error is reported in the reply instead of raised.
     """
     try:
         replica.membership = "pinned" if find_pinned_members(topology, status.group) is not None else "auto"

@@ -1,11 +1,11 @@
-"""Plans, applies and records recovery from permanent quorum loss.
+"""Plans, applies and records the recovery of Raft groups that have permanently lost their quorum.
 
 The node that the operator calls is the coordinator. No leader is needed: nodes are contacted directly, and each
 verifies certificates on its own.
 
-An approved plan is called a recovery order. All survivors persist the order before any executes it
-(`dwd.raft.quorum_loss.execution`). An interrupted `apply` can therefore be retried, and resumes the order with the same
-plan hash.
+An approved plan is called a recovery order. All surviving nodes persist the order before any executes it
+(`dwd.raft.quorum_loss.execution`). So if `apply_recovery` is interrupted, a retry with the same plan hash finds the
+saved order and resumes it.
 """
 
 from __future__ import annotations
@@ -50,21 +50,21 @@ COMMIT_SECONDS = 300.0
 RECORD_SECONDS = 60.0
 RECORD_PAUSE_SECONDS = 0.5
 ROUNDS_MAX = 3
-"""The most rounds of contacting newly discovered nodes."""
+"""The most rounds of a search for nodes. Each round may reveal more nodes, which the next round contacts."""
 PLACES_MAX = 64
 _log = structlog.get_logger("dwd.admin")
 
 
 @frozen
 class _Answer:
-    """One node's report and its saved recovery orders."""
+    """One node's report on its Raft replicas, and the recovery orders that it has saved."""
 
     report: NodeReport
     orders: tuple[RecoveryOrder, ...]
 
 
 def report_recovery_state(context: AdminContext) -> pb.InspectReply:
-    """Returns this node's report and saved recovery orders."""
+    """Returns this node's report on its Raft replicas, and the recovery orders that it has saved."""
     return pb.InspectReply(
         report=encode_report(context.recovery.report()),
         orders=[encode_order(order) for order in context.recovery.orders()],
@@ -330,7 +330,10 @@ async def execute_saved_order(context: AdminContext, epoch: int) -> None:
 
 
 async def _record_recovery(context: AdminContext, order: RecoveryOrder) -> None:
-    """Records the recovery, retrying until the control group has a leader. Raises the last error on timeout."""
+    """Records the recovery in the control Raft group, retrying until that group has a leader.
+
+    Raises the last error on timeout.
+    """
     deadline = context.clock.monotonic() + RECORD_SECONDS
     while True:
         try:

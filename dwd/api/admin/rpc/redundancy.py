@@ -1,9 +1,11 @@
-"""Counts how many of a bucket's blocks currently have the redundancy that the bucket's profile promises.
+"""Counts how many of a bucket's blocks currently have the redundancy that the bucket is configured for.
 
-While all devices are up, the counts come from counters that each shard stores (`dwd.meta.core.shard.holdings`). These
-are exact and current. While a device is down, the counts come from the scan with which each shard leader finds blocks
-to repair (`dwd.blocks.healing.walker`). They are then as old as that scan. Counts that no node can provide are reported
-as unknown.
+A redundancy profile, such as rs-4-2, promises that a block survives a certain number of device losses.
+
+While all devices are up, the counts come from counters that each metadata shard stores
+(`dwd.meta.core.shard.holdings`). These counts are exact and current. While a device is down, the counts come from each
+shard leader's last scan for blocks to repair (`dwd.blocks.healing.walker`). They are then as old as that scan. Counts
+that no node can provide are reported as unknown.
 """
 
 from __future__ import annotations
@@ -144,7 +146,10 @@ async def _read_block_counts(context: AdminContext, group: GroupId, bucket: str)
 
 
 def _add_counts(context: AdminContext, stored: Counter[Holding], rows: Iterable[Holding]) -> Counter[Holding]:
-    """Adds the block counts of `rows` to `stored`. A remote tier is listed under the name that the operator gave."""
+    """Adds the block counts of `rows` to `stored`.
+
+    Blocks on an external S3 server are listed under the location that the operator configured, not its internal name.
+    """
     topology = context.meta.view.topology()
     for row in rows:
         profile = topology.setting(row.profile) if is_remote_tier(row.profile) else row.profile

@@ -1,4 +1,7 @@
-"""The Regions service, which converts messages and delegates to `dwd.api.admin.regions`."""
+"""The Regions service, which manages the regions of a federation: a set of clusters that replicate to each other.
+
+It converts gRPC messages, and delegates to `dwd.api.admin.regions` and to the node's multi-region components.
+"""
 
 from __future__ import annotations
 

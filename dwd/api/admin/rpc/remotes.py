@@ -1,4 +1,7 @@
-"""The Remotes service, which converts messages and delegates to `dwd.api.admin.remotes`."""
+"""The Remotes service, which manages remotes: the external S3 servers that the cluster connects to.
+
+It converts gRPC messages, and delegates the work to `dwd.api.admin.remotes`.
+"""
 
 from __future__ import annotations
 

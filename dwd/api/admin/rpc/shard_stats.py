@@ -1,7 +1,10 @@
-"""Collects shard statistics from the leaders, or the last known values from other replicas.
+"""Collects the statistics of the metadata shards, such as object and block counts, for the cluster status.
 
-Invariant: a total over all shards is given only if every shard's leader has reported. An unknown value is absent,
-never 0.
+The current values come from each shard's leader. For a shard without a leader, the last known values come from another
+replica.
+
+Invariant: a current total over all shards is given only if every shard's leader has reported. An unknown value is
+absent, never 0.
 """
 
 from __future__ import annotations
@@ -15,7 +18,10 @@ from dwd.base.ids import GroupId, group_kind
 from dwd.pb.admin.v1 import admin_pb2 as pb
 
 FIGURES_SECONDS = 1.0
-"""The time allowed to count one shard; a slower shard is omitted. It is shorter than the caller's timeout."""
+"""The time allowed to read one shard's counts. A slower shard is left out of the node's status reply.
+
+This is shorter than the timeout of the status request, so that the rest of the reply still arrives.
+"""
 SILENT_SECONDS = 3.0
 """How long a leader may be silent before its shard is treated as leaderless."""
 
@@ -72,7 +78,7 @@ def add_stats(
 ) -> None:
     """Adds the totals over all shards to `reply`, or the last known values if a shard's leader did not report.
 
-    `buckets` is the number of buckets, or None if the control group's replica is stale.
+    `buckets` is the number of buckets. It is None if the local replica of the control Raft group may be stale.
     """
     reported = [figures for answer in answers for figures in _extract_shard_stats(answer)]
     reply.by_shard = True

@@ -1,4 +1,7 @@
-"""The Shards service, which reports the measurements and decisions of `dwd.cluster.sharding`."""
+"""The Shards service, which shows the load of the metadata shards, and the decisions to split or merge them.
+
+The measurements and decisions come from `dwd.cluster.sharding`.
+"""
 
 from __future__ import annotations
 

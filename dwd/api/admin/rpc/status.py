@@ -36,7 +36,11 @@ PAGE_BYTES = resource.getpagesize()
 
 
 class StatusServicer(Servicer):
-    """Serves the status methods of the Admin service. These methods are called even on an idle cluster."""
+    """Serves the status methods of the Admin service.
+
+    These methods are called even on an idle cluster. They have their own servicer, so that the rest of the Admin
+    service need not be loaded for them.
+    """
 
     async def ClusterStatus(self, request: pb.ClusterStatusRequest, context: Context) -> pb.ClusterStatusReply:
         return await cluster_status(self._context)
@@ -217,7 +221,10 @@ def _add_groups(reply: pb.ClusterStatusReply, groups: Iterable[GroupId], answers
 
 
 def _add_quarantines(reply: pb.ClusterStatusReply, replies: dict[NodeId, pb.NodeStatusReply]) -> None:
-    """Adds the quarantines and alarms that each replica's own node reports. The leader may not know of them."""
+    """Adds the quarantines and alarms that each replica's own node reports. The group's leader may not know of them.
+
+    A replica is quarantined when its state is found to be damaged. It is then rebuilt from another replica.
+    """
     reported: dict[int, dict[str, pb.GroupInfo]] = {}
     for node, answer in replies.items():
         for view in answer.groups:
@@ -298,7 +305,7 @@ def certificate_info(status: CertificateStatus, now_ms: int) -> pb.Certificate:
 
 
 def authority_infos(topology: Topology, now_ms: int) -> list[pb.Authority]:
-    """Describes all trusted certificate authorities, starting with the one that signs."""
+    """Describes all trusted certificate authorities, starting with the one that signs new certificates."""
     infos = []
     states = {row.certificate: row.state.name.lower() for row in topology.authority_rows}
     for certificate in topology.authorities():

@@ -1,4 +1,4 @@
-"""The Tokens service, which converts messages and delegates to `dwd.api.admin.tokens`."""
+"""The Tokens service, which creates, lists and revokes API tokens by calling `dwd.api.admin.tokens`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The Topology service, which converts messages and delegates to `dwd.cluster.survival`."""
+"""The Topology service, which shows the cluster's failure domains and which failures each bucket survives.
+
+It also puts nodes into maintenance, and shows which dead nodes will be removed automatically. It converts gRPC
+messages, and delegates the work to `dwd.cluster.survival`.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +26,7 @@ from dwd.pb.admin.v1 import topology_pb2 as pb
 from dwd.pb.admin.v1 import topology_pb2_grpc
 
 GOALS_MAX = 500
-"""The most survival goals in one page."""
+"""The most buckets in one page of ListGoals. A bucket's goal names the kind of failure that it must survive."""
 
 
 class TopologyServicer(Servicer, topology_pb2_grpc.TopologyServicer):

@@ -1,4 +1,8 @@
-"""The Validation service, which lists field rules, manages buckets' content rules, and tests values against them."""
+"""The Validation service, which shows validation rules and tests values against them.
+
+Field rules are built in, and apply to inputs such as user names and object keys. Content rules are set by operators,
+and restrict the objects that a bucket accepts.
+"""
 
 from __future__ import annotations
 

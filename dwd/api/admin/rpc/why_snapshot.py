@@ -1,4 +1,4 @@
-"""Takes the cluster snapshot for `dwctl why` from the current status of all nodes and of healing."""
+"""Takes the snapshot of the cluster that `dwctl why` explains, from the current node status and repair status."""
 
 from __future__ import annotations
 
@@ -38,7 +38,8 @@ def add_pending_changes(
 ) -> ClusterSnapshot:
     """Returns a copy of the snapshot with pending changes added to each node.
 
-    These are the settings that the node has not applied, and what autopilot waits for before it removes the node.
+    One kind of pending change is a setting that the node has not applied. The other is the automatic removal of a dead
+    node by autopilot. For that, the snapshot says what the removal is waiting for.
     """
     behind = {entry.node: entry for entry in settings if entry.behind}
     dead = dead_nodes(topology, live, now_ms) if AUTOPILOT.effective_value(topology) else []

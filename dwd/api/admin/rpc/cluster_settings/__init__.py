@@ -1,1 +1,1 @@
-"""The ClusterSettings service."""
+"""The ClusterSettings service, which lists, explains, changes and rolls back cluster-wide settings."""

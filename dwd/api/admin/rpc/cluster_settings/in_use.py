@@ -1,7 +1,8 @@
 """Verifies that settings took effect by asking every node which values it uses.
 
-Most components read a setting from the node's replica of the control group each time they use it. For such settings,
-the node reports the value in that replica. If a component caches a setting, the node reports the cached value instead.
+Settings are stored in the control group, which is the Raft group for cluster-wide state. Most components read a setting
+from the node's replica of that group each time they use it. For such settings, the node reports the value in that
+replica. If a component caches a setting, the node reports the cached value instead.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""The ClusterSettings service, which converts messages and delegates to `dwd.api.admin.settings`."""
+"""The ClusterSettings service, which lists, explains, changes and rolls back cluster-wide settings.
+
+It converts gRPC messages, and delegates the work to `dwd.api.admin.settings`.
+"""
 
 from __future__ import annotations
 

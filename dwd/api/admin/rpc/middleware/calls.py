@@ -24,7 +24,8 @@ _TARGETS = ("name", "id", "job", "kind", "user", "node")
 def effect_of(method: str) -> Effect:
     """Returns the method's effect: the category, such as read or admin, that decides how calls are audited.
 
-    A method that declares no effect is audited unless every role may call it.
+    If a method declares no effect, one is inferred. A method that every role may call gets LOOK, which is not audited.
+    Any other method gets INSPECT if its name starts with Get, List or Show, and otherwise ADMIN.
     """
     access = METHODS[PREFIX + method]
     if access.effect is not None:

@@ -1,7 +1,9 @@
 """Extracts the fields of an admin API call for the audit log, without secrets or object data.
 
-Invariants: bytes are never logged. A string is logged only if `AUDITED` or a feature lists its field, so a new field
-is withheld until someone reviews it. The same applies to job arguments and `AUDITED_ARGUMENTS`.
+Invariants:
+* Fields of type bytes are never logged.
+* A string field is logged only if `AUDITED` or a feature lists it. So a new field is withheld until someone reviews it.
+* A job argument is logged only if `AUDITED_ARGUMENTS` or a feature lists it.
 """
 
 from __future__ import annotations
