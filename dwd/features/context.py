@@ -51,7 +51,10 @@ class FeatureContext(AdminContext):
         return cast("T", self.components[kind])
 
     async def build(self, reference: str) -> Any:
-        """Loads and calls a factory, and caches its result. A factory that failed is called again next time."""
+        """Loads and calls the factory that `reference` names as "module:attribute", and caches its result.
+
+        A factory that failed is called again next time.
+        """
         if reference not in self.components:
             async with self.components.setdefault((asyncio.Lock, reference), asyncio.Lock()):
                 if reference not in self.components:

@@ -24,7 +24,7 @@ class Alerting:
     unheard: tuple[str, ...] = ()
     """The critical rules whose alerts are routed to no channel."""
     dead_letters: Mapping[str, int] = field(default_factory=dict)
-    """The number of dead letters for each channel."""
+    """For each channel, the number of notifications that could not be delivered (dead letters)."""
 
 
 async def _gather_facts(context: FeatureContext) -> Alerting:

@@ -1,6 +1,7 @@
-"""Evaluates rules against the metric history of all nodes. The engine, not this module, stores the alerts.
+"""Evaluates alert rules against the metric history of all nodes. The `engine` package stores the resulting alerts.
 
-Rules on current values share one call to each node. Forecasts and anomalies read days of data, and run less often.
+Rules on current values share one call to each node. Rules that forecast or detect anomalies read days of data, and run
+less often.
 """
 
 from __future__ import annotations
@@ -24,7 +25,10 @@ from dwd.runtime.observability.query import NODE, NOW, MetricHistory, Series, Sp
 
 ASK_SECONDS = 3.0
 SETTLE_SECONDS = 45.0
-"""The time that the workers of a new daemon or a new control group leader need to set their gauges."""
+"""How long background workers need to set their gauges, after a daemon starts or a node becomes the evaluator.
+
+The evaluator is the leader of the control group, which is the Raft group for cluster-wide state.
+"""
 PAUSE_SECONDS = 20.0
 """The longest normal gap between evaluations. After a longer gap, the node acts as a newly elected leader."""
 JUDGEMENTS_IN_WAIT = 10
@@ -104,7 +108,7 @@ class Evaluator:
         return last.result
 
     async def _read(self, rules: Sequence[Rule], now: float) -> tuple[Readings, dict[Span, str]]:
-        """Runs the rules' queries. Returns the readings, and the error of each span that failed."""
+        """Runs the rules' queries. Returns the readings, and an error message for each time span whose query failed."""
         needs: dict[Span, list[Need]] = defaultdict(list)
         wanted = (need for rule in rules for need in self._last[rule.name].needs)
         for need in dict.fromkeys((UPTIME.query_over(), LEADERLESS.query_over(), MEMBER_DOWN.query_over(), *wanted)):

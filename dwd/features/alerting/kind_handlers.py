@@ -214,7 +214,7 @@ def _get_rules(context: AdminContext) -> Mapping[str, Rule]:
 
 
 async def _open_draft(context: AdminContext) -> Draft:
-    """Returns a copy of the engine's state on which changes are tried. It is never stored."""
+    """Returns a copy of the alert engine's state, on which changes can be tried. The copy is never stored."""
     return Draft(await alert_service(cast("FeatureContext", context)).store.read(nearby=True), context.clock.unix_ms())
 
 

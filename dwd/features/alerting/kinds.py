@@ -1,4 +1,7 @@
-"""Declares what alerting stores in the control group."""
+"""Declares the kinds of records that alerting stores in the control Raft group.
+
+Each declaration says how backups treat the records, and whether a configuration file can manage them.
+"""
 
 from __future__ import annotations
 

@@ -17,5 +17,5 @@ ALERT_RULES: ExtensionPoint[Mapping[str, tuple[Rule, ...]]] = ExtensionPoint()
 LEADER_SIGNALS: ExtensionPoint[Callable[[FeatureContext], Values]] = ExtensionPoint()
 """Lets features supply values for the gauges in `signals.gauges.OF_THE_LEADER`.
 
-Only the control group's leader calls the registered functions.
+Only the leader of the control Raft group calls the registered functions.
 """

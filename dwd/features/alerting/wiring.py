@@ -28,9 +28,9 @@ from dwd.runtime.config.sections import Raft
 from dwd.runtime.pacing import PACE_FULL
 
 WAITING_JOBS = ("bucket.mirror", "authority.rotate")
-"""The job kinds that wait by design.
+"""The job kinds for which a long wait is normal.
 
-A mirror waits for changes, and a CA rotation gives operators days to renew their certificates.
+A bucket mirror waits for changes, and a CA rotation gives operators days to renew their certificates.
 """
 
 

@@ -51,9 +51,10 @@ class _Votes:
 
 
 class LossAnalysis:
-    """Analyzes one snapshot, and caches each result.
+    """Analyzes one snapshot of the cluster, and caches each result.
 
-    The nodes in `without` are assumed down. With `mended`, everything that is down but not lost is assumed up.
+    The nodes in `without` are assumed to be down. With `mended`, nodes and devices that are temporarily down are
+    assumed to be up. Permanently lost devices still do not count.
     """
 
     def __init__(self, picture: SurvivalSnapshot, *, without: Collection[NodeId] = (), mended: bool = False) -> None:
@@ -84,7 +85,10 @@ class LossAnalysis:
         return self.compute_loss_cost(Goal.ZONE, None)
 
     def compute_loss_cost(self, level: Goal, domain: Hashable) -> Cost:
-        """Returns the redundancy left after losing the domain. Devices store no metadata, so they cost no votes."""
+        """Returns the redundancy left after losing `domain`.
+
+        Devices store no metadata, so the loss of a device affects no Raft quorum.
+        """
         spares = {
             scheme.scheme: scheme.parity - max(losses.then.get(domain, losses.now) for losses in per_layout)
             for scheme in self.picture.stock.blocks

@@ -20,10 +20,10 @@ from dwd.meta.core.shard.queries import Holding
 
 @frozen
 class BlockCounts:
-    """Counts stored blocks by scheme.
+    """Counts stored blocks by redundancy scheme, such as "rs-4-2".
 
-    `astray` counts blocks with missing or misplaced fragments, whose fault tolerance the layout does not show. `silent`
-    lists the shards that did not respond.
+    `astray` counts blocks with missing or misplaced fragments. They may tolerate fewer failures than the data layout
+    suggests. `silent` lists the shards that did not respond.
     """
 
     blocks: Mapping[Profile, int] = field(default_factory=dict)

@@ -26,7 +26,7 @@ _GONE = frozenset({DeviceState.LOST, DeviceState.RETIRED})
 
 @frozen
 class Branch:
-    """One failure domain. Its byte counts cover the devices that responded, and the reserve counts as used."""
+    """One failure domain. Its byte counts cover the devices that responded, and reserved space counts as used."""
 
     level: str
     name: str

@@ -165,7 +165,11 @@ def _to_message(channel: Channel) -> pb.AlertChannel:
 
 
 def make_test_alert(*, key: str, cluster: str, severity: Severity, by: str, now_unix_ms: int) -> Notification:
-    """Returns the notification that opens a test alert. `key` must be new, so that it merges with no incident."""
+    """Returns the notification that opens a test alert.
+
+    `key` is its deduplication key. It must be new, so that the receiver does not merge the test with an existing
+    incident.
+    """
     return Notification(
         action=Action.TRIGGER,
         dedup_key=key,
@@ -182,7 +186,7 @@ def make_test_alert(*, key: str, cluster: str, severity: Severity, by: str, now_
 async def try_channel(
     channel: Channel, secrets: Secrets, trigger: Notification, *, leave_open: bool, clock: Clock
 ) -> Outcome:
-    """Sends the test alert, and pings the channel's heartbeat if it has one."""
+    """Sends the test alert, and pings the channel's OpsGenie heartbeat if it has one."""
     alert = _send_test_alert(channel, secrets, trigger, leave_open=leave_open, clock=clock)
     if not channel.genie.heartbeat:
         return await alert

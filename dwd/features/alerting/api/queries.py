@@ -1,4 +1,8 @@
-"""Answers alert queries from the quorum or from the local replica."""
+"""Answers the admin API's queries about alerts.
+
+The alert state is stored in the control Raft group. A query reads it either through that group's quorum, or from this
+node's replica, which may be out of date.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
 """The Alerts gRPC service.
 
-Any node can change the alert state. The control group's leader acts on changes in its next evaluation round.
+Any node can change the alert state. The leader of the control Raft group evaluates the alert rules, and acts on changes
+in its next evaluation round.
 """
 
 from __future__ import annotations

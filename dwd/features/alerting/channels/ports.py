@@ -12,7 +12,11 @@ SEND_SECONDS = 10.0
 
 
 class ChannelPort(Protocol):
-    """The channels in the local replica of the control group. Neither call needs a quorum or wakes the group."""
+    """Lists the stored channels, and sends notifications through them.
+
+    The channels are read from this node's replica of the control Raft group. Neither method therefore needs a quorum,
+    or causes Raft traffic in an idle group.
+    """
 
     def known(self) -> tuple[Channel, ...]:
         """Returns the channels sorted by name. Raises Unavailable without a local control group replica."""
