@@ -1,6 +1,7 @@
 """Reads and applies the SLOs of a cluster configuration file.
 
-Only objectives that an operator has applied are listed. The default objectives of the cluster's service tier are not.
+Only objectives that an operator has applied are listed. The default objectives, which depend on the setting
+`blocks.tier`, are not.
 """
 
 from __future__ import annotations

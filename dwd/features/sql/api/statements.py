@@ -14,7 +14,7 @@ from dwd.features.sql.core.typed_values import LIST, parse_typed_value
 from dwd.pb.admin.v1 import sql_pb2 as pb
 
 VALUES_MAX = 10_000
-"""The most parameter values, including list items. They are parsed without yielding to the event loop."""
+"""The most parameter values in a request, including list items. Parsing them blocks the event loop."""
 _ENCODINGS = (Encoding.JSON, Encoding.CSV, Encoding.ARROW)
 
 

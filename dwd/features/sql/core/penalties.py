@@ -21,7 +21,10 @@ TYPOS = 3
 PAUSE_SECONDS_MIN = 0.1
 PAUSE_SECONDS_MAX = 10.0
 EXCESS_MAX = 30
-"""The most that a score can exceed its limit, so every penalty ends within five minutes of the last failure."""
+"""The most by which a score can exceed its limit.
+
+Every penalty therefore ends within five minutes of the last failure.
+"""
 SCORES_MAX = 10_000
 """The most scores that are tracked. Beyond this limit, the score that was raised least recently is dropped."""
 

@@ -46,7 +46,7 @@ def prefix_range(prefix: bytes) -> Range:
 
 
 def encode_time_bound(unix_ms: int) -> bytes:
-    """Encodes a time as eight bytes, clamped to between 0 and UNIX_MS_MAX, where all rows' times lie."""
+    """Encodes a time as eight bytes, clamped to 0..UNIX_MS_MAX. That range includes the time of every row."""
     return min(max(unix_ms, 0), UNIX_MS_MAX).to_bytes(8)
 
 

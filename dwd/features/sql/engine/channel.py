@@ -1,4 +1,8 @@
-"""The daemon's end of a worker's control socket (`line`) or data socket (`lane`). All input is untrusted."""
+"""Exchanges framed messages with a SQL worker process, on the daemon's end of one socket.
+
+The socket is either the worker's control socket (`line`) or one of its data sockets (`lane`). All input from the worker
+is untrusted.
+"""
 
 from __future__ import annotations
 

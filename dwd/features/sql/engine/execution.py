@@ -1,9 +1,11 @@
-"""Runs one query from the daemon's side: sends it to a worker, enforces its limits and forwards the result.
+"""Runs one query from the daemon's side: sends it to a worker process, enforces its limits and forwards the result.
 
 Invariants:
-* The first outcome is final. The worker is killed at that moment, even if the caller is not listening.
-* No data is read for a worker, and no result is forwarded, until its SQL injection findings are checked.
-* At most one batch is queued for the caller, and the daemon holds one more.
+* The first outcome, a result or an error, is final. The worker is killed at that moment, even if the caller is not
+  reading the result.
+* The worker first reports any suspected SQL injection. Until that report is checked, the daemon reads no data for the
+  worker and forwards no result.
+* At most one batch of rows is queued for the caller, and the daemon holds one more.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Serves a worker's requests for files and rows on its data sockets, and counts the bytes."""
+"""Serves a SQL worker process's requests for files and table rows, and counts the bytes that the worker reads."""
 
 from __future__ import annotations
 

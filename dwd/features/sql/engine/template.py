@@ -61,9 +61,10 @@ class Template:
 
     @property
     def alive(self) -> bool:
-        """Returns whether the template is running.
+        """Whether the template process is running.
 
-        The socket alone cannot tell: an exiting thread or a newly forked worker may briefly keep it open.
+        An open control socket does not prove that. After the template exits, one of its threads or a newly forked
+        worker may briefly keep the socket open.
         """
         return not (has_hung_up(self._control) or is_zombie(self._process.pid))
 

@@ -60,7 +60,7 @@ class ObjectAccess:
     async def list_first_keys(self, bucket: str, prefixes: Sequence[str]) -> list[str]:
         """Returns the first key under each prefix. Prefixes without keys are skipped.
 
-        Hazard: it lists with the cluster's rights, and is not audited. The keys must not reach a caller.
+        Hazard: it lists with admin rights, and is not audited. The keys must never be shown to the sender of the query.
         """
         possible = (prefix for prefix in prefixes if len(prefix.encode()) <= KEY_BYTES_MAX)
         requests = (ListRequest(bucket=bucket, prefix=prefix, limit=1) for prefix in possible)
@@ -132,7 +132,8 @@ class ObjectAccess:
 def caller_of(requester: Requester, clock: Clock, parameters: Mapping[str, str] | None = None) -> Caller:
     """Returns the `Caller` against which policies are evaluated, with the current time and `parameters` filled in.
 
-    Conditions such as s3:prefix must see the parameters of this listing or read, never those of the query's own URL.
+    `parameters` are the URL parameters of the equivalent S3 request. Policy conditions such as s3:prefix must see
+    those, and never the parameters of the HTTP request that carried the SQL query.
     """
     return replace(
         requester.caller, facts=replace(requester.caller.facts, query=parameters or {}, unix_ms=clock.unix_ms())

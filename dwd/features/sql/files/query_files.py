@@ -38,7 +38,10 @@ OPEN_MAX = 32
 JUDGED_SECONDS = 1.0
 MATCH_STEPS_A_PIECE = 2_000
 _KEY_STEPS = 10
-"""The fixed cost of processing a listed key, in `Pattern` steps. The cost of matching the key is added to it."""
+"""The fixed cost of processing a listed key, in the units of `Pattern.estimate_steps`.
+
+The cost of matching the key is added to it. The total decides when to yield to the event loop.
+"""
 _FOLDER_HINT = "to read the files in a folder, use read('bucket/folder/**')"
 _HIDDEN_HINT = "wildcards skip markers such as _SUCCESS; write their first character, as in 'bucket/folder/_*'"
 
@@ -101,8 +104,9 @@ class QueryFiles:
         self._logs: dict[str, TableLogs] = {}
 
     async def find(self, pattern: str) -> tuple[File, ...]:
-        """Returns the matching files and pins their versions. Raises sql.invalid_read, sql.no_files,
-        sql.too_many_files.
+        """Returns the matching files and pins their versions.
+
+        Raises sql.invalid_read, sql.no_files or sql.too_many_files.
         """
         glob = parse_glob(pattern)
         await self._refuse_ambiguous_brackets(pattern)

@@ -1,7 +1,7 @@
-"""Caches the ranges that queries have read recently, so that the next query on the same files reads no disk.
+"""Caches the byte ranges of files that SQL queries have read recently, so that the next query need not read the disk.
 
-Hazard: the cache holds every caller's plaintext. Read an entry only for a caller who has just opened that exact object
-version.
+Hazard: the cache holds the decrypted data of all callers, and checks no permissions. Read an entry only for a caller
+who has just been authorized to open that exact object version.
 """
 
 from __future__ import annotations

@@ -31,9 +31,12 @@ SMALL_PIECE_BYTES = 256 * KIB
 SECONDS_A_REQUEST = 0.02
 """How long each client request throttles queries. At 50 or more requests a second, queries are always throttled."""
 AHEAD_SECONDS_MAX = 1.0
-"""The most throttling time that can accumulate. It matches the interval at which gateway workers report requests."""
+"""The most throttling time that client requests can accumulate.
+
+It matches the interval at which the S3 gateway's worker processes report their requests to the daemon.
+"""
 PASSING_ON_SECONDS = 0.000_5
-"""The assumed extra cost of sending a piece to the worker."""
+"""The assumed extra time that it takes to send one piece of a file to the query's worker process."""
 WORK_SECONDS_MAX = 0.05
 """The upper limit on the read time from which the next pause is calculated.
 

@@ -1,4 +1,6 @@
-"""Stores views in the control group, and decides which of them a caller may see.
+"""Stores SQL views in the control Raft group, and decides which of them a caller may see.
+
+A view is a named pattern of files in a bucket.
 
 Invariant: a view reveals no more than its files would. Its name and pattern are shown only to callers who may list the
 keys under that pattern. Its columns are shown only to callers who may also read those objects.
@@ -45,9 +47,10 @@ OPTIONS_VERSION = 19
 _WITH_OPTIONS = " with options"
 VIEWS_MAX = 200
 VIEWS_BYTES_MAX = 384 * KIB
-"""The maximum total size of all views. They must fit in one page of records.
+"""The maximum total size of all views.
 
-A query reads only one page from the local copy of the control group's state.
+All views must fit in one page of a record listing, because a query reads only one page from this node's copy of the
+control group's state.
 """
 COLUMNS_BYTES_MAX = 32 * KIB
 """A view that is larger than this is stored without its columns."""
@@ -202,7 +205,8 @@ class Views:
     async def list_unreadable(self, requester: Requester, views: Collection[View]) -> list[str]:
         """Returns the names of the views whose files the requester may not read.
 
-        A view counts as readable if the requester may read its key prefix, or its whole pattern taken as a key.
+        A view counts as readable if the requester may read the key prefix before its first wildcard. It also counts if
+        the requester may read the whole pattern, treated as a literal key.
         """
         names = []
         for view in views:
@@ -218,9 +222,10 @@ class Views:
         return names
 
     def may_show_columns(self, view: View) -> bool:
-        """Returns whether the view's column names may be shown without a query.
+        """Returns whether the view's column names may be shown without running a query.
 
-        Column names are object content, so a regulated bucket reveals them only through an audited query.
+        Column names are object content. If the bucket is under compliance rules, they may be revealed only through a
+        query, which is audited.
         """
         bucket, control = _glob(view.pattern).bucket, self._meta.view
         return not (is_regulated(control, bucket) or is_under_a_framework(control, bucket))
@@ -238,9 +243,10 @@ class Views:
         )
 
     async def _is_allowed(self, requester: Requester, need: Need, glob: Glob, *, every: bool = False) -> bool:
-        """Returns whether the requester may list or read the pattern's prefix, treated as a key.
+        """Returns whether the requester may list the pattern's prefix, or read that prefix as if it were a key.
 
-        With `every`, the requester must also be allowed to read all keys below the prefix. No object is read.
+        `need` selects which of the two is checked. With `every`, the requester must also be allowed to read all keys
+        below the prefix. No object is read.
         """
         if self._meta.view.bucket(glob.bucket) is None:  # asking would go to control's leader, for every query
             return requester.role is not None and need is Need.LOOK

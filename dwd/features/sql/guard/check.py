@@ -1,11 +1,11 @@
 """Checks that a SQL statement is allowed, and finds the tables and files that it reads.
 
 sqlglot checks the statement type. DuckDB's parser then lists the tables, functions and parameters that the statement
-uses. DuckDB runs the caller's own text with a few edits; the guard never generates SQL from a syntax tree.
+uses. DuckDB runs the caller's own text with a few edits. SQL is never generated from a syntax tree.
 
 Hazard: before parsing, DuckDB replaces Unicode spaces outside string literals with plain spaces. That step does not
 recognize block comments or escapes. It mistakes the apostrophe in /* it's */ for the start of a string. From there on
-it confuses code with strings, and can alter string values.
+it confuses code with strings, and can alter string values. `normalize_whitespace` prevents this.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Defines `Vocabulary`, the extra names that the SQL guard allows, and `Checked`, a statement that it has accepted."""
+"""Defines the input and the result of the check that decides whether a SQL statement may run (the SQL guard).
+
+`Vocabulary` holds the extra names that a SQL dialect allows. `Checked` is a statement that has been accepted.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +41,7 @@ class Read:
     options: Mapping[str, Value]
     """The options by lowercase name. They are validated when the files are bound."""
     position: int
-    """Where the call stands in the caller's text, for errors."""
+    """The position of the call in the caller's text, for error messages."""
 
 
 @frozen

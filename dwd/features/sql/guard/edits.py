@@ -1,6 +1,7 @@
-"""Applies positional edits to a query, and maps positions in the result back to the original.
+"""Applies positional edits to a SQL query, and maps positions in the result back to the original.
 
-Invariant: an edit inserts only constants and names that the SQL guard has quoted. It never inserts a parameter value.
+Invariant: an edit inserts only constants and safely quoted names. It never inserts a parameter value, so it cannot
+cause SQL injection.
 """
 
 from __future__ import annotations

@@ -102,8 +102,9 @@ def extract_url_reads(
 
 
 def _split_argument(argument: Node) -> tuple[str, Node]:
-    """Returns an argument's name and expression. It also accepts `name = value`, which DuckDB parses as a comparison
-    rather than as a named argument.
+    """Returns an argument's name and expression.
+
+    It also accepts `name = value`, which DuckDB parses as a comparison rather than as a named argument.
     """
     expression = argument["expression"]
     if "name" not in argument and expression["type"] == "COMPARE_EQUAL":

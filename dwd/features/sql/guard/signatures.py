@@ -178,6 +178,6 @@ BREAKS_OUT = re2.compile(
     r"(?:and|or|xor|union|where|having|order by|group by|limit|like|rlike|waitfor|procedure|into|[;(]|CUT) "
     rf"|^ (?:S |N )?{_CLOSE}[-,+*/=|&^]"
 )
-"""Matches a value that closes its literal and continues the statement."""
+"""Matches a value that, if pasted into a query, would close its own literal and then continue the statement."""
 ONLY_CUTS = re2.compile(rf"^ S {_CLOSE}(?:; )?CUT $")
 WIDENS = re2.compile(r" (?:or|union|;) ")

@@ -1,13 +1,15 @@
-"""Normalizes SQL, or a fragment of it, into a "skeleton" that injection signatures are matched against. Differences in
-spacing and case are removed, as are comments and the values of literals.
+"""Normalizes SQL, or a fragment of it, into a "skeleton" that injection signatures are matched against.
 
-A skeleton is tokens with one space before and after each. Words and signs are in lower case. Special symbols:
+Differences in spacing and case are removed, as are comments and the values of literals. A skeleton is a string of
+tokens, with one space before and after each. Words and operators are in lowercase. These uppercase symbols replace
+parts of the text:
 
     S, N, P, Q    a string, a number, a parameter, a quoted name
     TRUE, FALSE   constant conditions as query builders write them, such as 1=1 and 1=0
-    SAME, OTHER   any other comparison of two literals, or of a name with itself, that holds or does not hold
-    PROBE         a comparison of two literals as scanners write it, such as 4711=4712 and 'abc'='abc'
-    CHAR, HEX     a letter written as its code, and a text written as 0x...
+    PROBE         a comparison of two literals as attack scanners write it, such as 4711=4712 and 'abc'='abc'
+    SAME          any other comparison of two literals, or of a name with itself, that is true
+    OTHER         like SAME, but the comparison is false
+    CHAR, HEX     a letter written as its character code, and a string written as 0x...
     CUT           a comment that ends the text and has no meaningful content
 """
 
@@ -121,7 +123,10 @@ def skeleton_of(text: str, tokens_max: int | None = None) -> Skeleton:
 
 
 def _ends_in_harmless_comment(text: str, code: Sequence[Token], symbols: Sequence[str]) -> bool:
-    """Returns whether a multiline query ends in 1=1 and an empty comment, which is typical of manual edits."""
+    """Returns whether a multiline query ends in a condition such as 1=1, followed by an empty comment.
+
+    That ending is typical of a query that a person has edited, so it is not treated as an attack.
+    """
     if "\n" not in text or next((symbol for symbol in reversed(symbols) if symbol not in ");"), "") not in (
         "TRUE",
         "FALSE",

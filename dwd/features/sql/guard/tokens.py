@@ -1,6 +1,7 @@
 """Tokenizes SQL by DuckDB's rules in linear time. It never fails, so it also handles malicious fragments.
 
-Hazard: the guard must not rely on this tokenizer agreeing with DuckDB, whose own parser decides what runs.
+Hazard: this tokenizer may disagree with DuckDB's parser, which decides what runs. A security check must therefore not
+rely on these tokens alone.
 """
 
 from __future__ import annotations

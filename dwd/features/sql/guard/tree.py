@@ -1,4 +1,4 @@
-"""Parses SQL with DuckDB's own parser, so that the SQL guard and the engine cannot disagree on what a query means.
+"""Parses SQL with DuckDB's own parser, so that the security checks interpret a query exactly as DuckDB will run it.
 
 Parsing uses a separate DuckDB connection, which has no data and no external access. The query text is passed to that
 connection only as a parameter value, so it is never executed there.
@@ -97,7 +97,11 @@ def _build_parse_error(answer: Node, position: Callable[[int], int]) -> DwError:
 
 @cache
 def _get_connection() -> duckdb.DuckDBPyConnection:
-    """Returns the parser's connection. Hazard: it must start no threads, because this process forks the workers."""
+    """Returns the DuckDB connection that is used for parsing.
+
+    Hazard: the connection must start no threads. This process forks the query workers, and threads do not survive a
+    fork.
+    """
     return duckdb.connect(
         config={
             "threads": 1,

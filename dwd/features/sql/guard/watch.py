@@ -25,7 +25,7 @@ VALUES_MAX = 2000
 VALUES_CHARACTERS_MAX = 128 << 10
 """The most characters to inspect across all values of a statement.
 
-Input that exceeds this limit or the ones above is not inspected.
+Input beyond this limit, or beyond the other limits on values above, is not inspected.
 """
 
 _QUERIES = (" select ", " explain ", " with ", " from ", " ( ")
@@ -36,7 +36,8 @@ _PATTERN_END = re.compile(r"""\w*+%['"]""")
 _REQUEST = re.compile(r"(?:https?:)?/[^\s?]*+\?")
 """Matches the start of a URL with a query string.
 
-Such operands are not reported, because a query that compares a column with such a URL is searching a log for attacks.
+Such a URL is not reported even if it contains an attack. A query that compares a column with it is probably searching a
+web server's log for attacks.
 """
 _PLAIN = re.compile(r"[\w./:@-]*+")
 
@@ -79,9 +80,9 @@ def _scan_script(statement: Statement) -> set[Technique]:
 
 
 def _closes_pattern(pattern: str) -> bool:
-    """Returns whether a decoded LIKE pattern closes its string with %'.
+    """Returns whether a LIKE pattern, once decoded, tries to end its own string literal with `%'`.
 
-    This distinguishes a payload from an analyst's search for encoded attacks in logs.
+    An injection payload does that. An analyst's search for encoded attacks in a log does not.
     """
     return any(_PATTERN_END.match(plain) for plain in iter_decodings(pattern[:VALUE_CHARACTERS_MAX]))
 

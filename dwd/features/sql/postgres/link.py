@@ -1,4 +1,4 @@
-"""Manages one client connection: bounded buffering in both directions, and the upgrade to TLS."""
+"""Manages the connection to one PostgreSQL client: bounded buffering in both directions, and the upgrade to TLS."""
 
 from __future__ import annotations
 

@@ -23,7 +23,10 @@ class Identity:
 
 
 class Accounts(Protocol):
-    """Looks up access keys and tokens. Both methods raise Unavailable while the local control state is stale."""
+    """Looks up access keys and tokens.
+
+    Both methods raise Unavailable while this node's copy of the cluster's accounts may be out of date.
+    """
 
     async def secret_of(self, access_key: str) -> str | None:
         """Returns the key's secret, or None if the key is unknown or disabled."""
@@ -37,7 +40,7 @@ class Accounts(Protocol):
 class Tls(Protocol):
     context: ssl.SSLContext
     chain: bytes
-    """The certificates that new connections are shown, as PEM."""
+    """The certificate chain that the server presents to new connections, as PEM."""
 
 
 @frozen
@@ -50,7 +53,7 @@ class PostgresOptions:
     tcp_proxies: TrustedProxies | None = None
     """Load balancers that must name the client in a PROXY header."""
     connections_max: int = 100
-    """The connection limit, including those reserved for sign-ins and cancel requests."""
+    """The maximum number of connections, including the connections reserved for sign-ins and cancel requests."""
     idle_seconds: float = 3_600.0
     infer_parameter_types: bool = True
     """The initial value of the session setting dwd.infer_parameter_types."""

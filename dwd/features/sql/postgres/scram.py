@@ -2,7 +2,7 @@
 
 Invariants:
 * The challenge does not reveal whether an access key exists.
-* Every failed attempt costs one key derivation, so its timing does not reveal that either.
+* Every failed attempt costs one key derivation, so the response time does not reveal whether the key exists either.
 * Each exchange has a new nonce, so a recorded proof cannot be replayed.
 
 Source: RFC 5802, RFC 7677; RFC 5929 for tls-server-end-point.

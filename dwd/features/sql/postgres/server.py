@@ -84,7 +84,7 @@ class PostgresServer:
             await self._tasks.close()
 
     def on_accounts_changed(self) -> None:
-        """Ends the sessions whose keys or tokens were revoked, also those that are idle."""
+        """Makes every session, even an idle one, check its key or token again. A session ends if that was revoked."""
         for handler in self._sessions.values():
             handler.request_recheck()
 

@@ -1,4 +1,6 @@
-"""Serves one authenticated client: feeds the session's state machine, and performs the actions that it returns.
+"""Serves one authenticated PostgreSQL client.
+
+It passes each client message to the session's state machine, and performs the actions that the state machine returns.
 
 Invariant: a session ends when its key or token is no longer valid, or when it has been idle for too long.
 """
@@ -126,8 +128,9 @@ class SessionHandler:
                 await running.stop()
 
     def cancel(self) -> None:
-        """Cancels the query that the client is waiting for. If none is running, cancels the next query of the current
-        message.
+        """Cancels the query that the client is waiting for.
+
+        If no query is running, it cancels the next query that the client's current message starts.
         """
         self._cancelled = True
         if self._current is not None:

@@ -1,7 +1,10 @@
-"""Starts a connection: negotiates encryption and the protocol version, and authenticates a key or token (ADR 0139).
+"""Starts a PostgreSQL connection: negotiates encryption and the protocol version, then authenticates the client.
 
-Invariants: the server never asks for credentials on a connection that others could read. Each sign-in attempt goes
-through the request middleware.
+The client signs in with an access key or a token (ADR 0139).
+
+Invariants:
+* The server never asks for credentials on a connection that others could read.
+* Each sign-in attempt goes through the request middleware, like any other request.
 """
 
 from __future__ import annotations
@@ -124,8 +127,10 @@ class Authenticator:
         )
 
     async def _verify(self, access_key: str, exchange: scram.Exchange, final: str) -> tuple[str, bytes]:
-        """Verifies the client's SCRAM proof. Returns the key's secret, and the message that proves that the server
-        knows the secret.
+        """Verifies the client's SCRAM proof.
+
+        Returns the access key's secret and the server's final SCRAM message, which proves that the server knows the
+        secret.
         """
         secret = await self._accounts.secret_of(access_key)
         signature = await self._verifier.verify_proof(exchange, final, secret)

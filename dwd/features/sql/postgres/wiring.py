@@ -87,7 +87,10 @@ class KeysAndTokens:
 
 @asynccontextmanager
 async def serve_postgres(context: FeatureContext) -> AsyncIterator[None]:
-    """Listens until the block ends, and then drains. Raises Unavailable when the port is taken."""
+    """Accepts PostgreSQL connections while the context is open, and drains the sessions on exit.
+
+    Raises Unavailable if the port is in use.
+    """
     meta, clock = context.meta, context.clock
     section, files = context.get(Postgres), context.get(Tls)
     if (tls := load_listener_tls("sql", files.postgres_certificate, files.postgres_key)) is not None:
