@@ -1,4 +1,7 @@
-"""Stores channels in the control group. Their secrets are encrypted, and a keyring rotation re-encrypts them."""
+"""Stores alert notification channels in the control Raft group.
+
+Their secrets are encrypted, and a keyring rotation re-encrypts them.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ from dwd.net.keys.keyring import Keyring
 KIND = "alert.channel"
 CHANNELS_MAX = 64
 BYTES_MAX = PAGE_BYTES // 2
-"""The size limit of all channels together. They must fit easily in the single page that `list_local` reads."""
+"""The size limit of all channels together. `list_local` reads only one page of records, so they must fit in it."""
 
 
 class ChannelStore:
@@ -81,7 +84,7 @@ class ChannelStore:
         await self._records.remove(name)
 
     def _read_local(self) -> dict[str, Kept[Channel]]:
-        """Returns the local replica's channels. They are cached, because other records change far more often."""
+        """Returns the local replica's channels. They are decoded again only if the channel records have changed."""
         if (rows := self._view.records(f"{KIND}/")) != self._rows:
             self._rows, self._known = rows, {record.name: record for record in self._records.read_local(self._view)}
         return self._known

@@ -15,12 +15,12 @@ class RuleResult:
 
     @property
     def instances(self) -> tuple[Instance, ...]:
-        """The instances for which the condition is true now."""
+        """The label sets (such as one per node) for which the condition is true now, with their values."""
         return self.findings.instances
 
     @property
     def missing_data_reason(self) -> str:
-        """Why some instances could not be evaluated, or an empty string if all were."""
+        """Why the condition could not be evaluated for some label sets, or an empty string if no data was missing."""
         return "; ".join(dict.fromkeys(doubt.reason for doubt in self.findings.doubts))
 
     def state_for(self, labels: Labels) -> ConditionState:

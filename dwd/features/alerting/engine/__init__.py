@@ -1,1 +1,1 @@
-"""Stores the state of alerts in the control group, and delivers their notifications."""
+"""Stores the state of alerts in the control Raft group, and delivers their notifications."""

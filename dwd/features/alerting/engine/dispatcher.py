@@ -1,6 +1,7 @@
-"""Delivers the notifications in the outbox, the stored queue of unsent messages. It runs on the control group's leader.
+"""Delivers the alert notifications in the outbox, which is the stored queue of unsent messages.
 
-Each channel has at most one attempt in progress, in its own task. So a channel that hangs blocks no other channel.
+It runs on the leader of the control Raft group, which stores the outbox. Each channel has at most one attempt in
+progress, in its own task. So a channel that hangs blocks no other channel.
 
 Hazard: a leader may die after a vendor accepted a message, but before that is recorded. The next leader then sends the
 message again. The repeat has the same deduplication key and delivery id, so the receiver can recognize it.

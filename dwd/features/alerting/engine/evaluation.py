@@ -1,4 +1,4 @@
-"""Evaluates the alert rules on the control group's leader, and stores the resulting changes.
+"""Evaluates the alert rules on the leader of the control Raft group, and stores the resulting changes.
 
 A leader writes a fencing token (`Tenure`) before it reads any metrics. Its changes are refused once another node has
 written a newer token. So a stalled former leader cannot act on outdated results.
@@ -84,9 +84,10 @@ class Evaluation:
 
     @property
     def quiet_seconds(self) -> float:
-        """How long the worker may sleep.
+        """How long the worker may sleep in an idle cluster.
 
-        Rounds in which no rule is due are skipped, unless there are open alerts or incidents that may need sending.
+        The evaluating leader sleeps until the next rule is due. It does not sleep longer than usual while alerts or
+        incidents are open, because they may need notifications.
         """
         if self._tenure is None:
             return UNTIL_CHANGE

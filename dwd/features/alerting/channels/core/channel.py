@@ -1,7 +1,7 @@
 """Defines a notification channel: its destination, and the alerts that it receives.
 
-Hazard: these types are stored in the control group, so existing records must stay readable. Fields may only be added,
-and each new field needs a default.
+Hazard: these types are stored in the control Raft group, so existing records must stay readable. Fields may only be
+added, and each new field needs a default.
 """
 
 from __future__ import annotations

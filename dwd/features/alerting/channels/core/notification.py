@@ -1,7 +1,7 @@
 """Defines notifications and the outcomes of sending them.
 
-Hazard: queued notifications are stored in the control group, so existing records must stay readable. Fields may only be
-added, and each new field needs a default.
+Hazard: queued notifications are stored in the control Raft group, so existing records must stay readable. Fields may
+only be added, and each new field needs a default.
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ class Notification:
     """The labels that all its alerts share."""
     alerts: tuple[AlertLine, ...] = ()
     alerts_left_out: int = 0
-    """How many alerts the group has beyond `alerts`."""
+    """How many more alerts this notification is about, besides those listed in `alerts`."""
     command: str = ""
     """The suggested command."""
     runbook: str = ""

@@ -1,1 +1,1 @@
-"""Implements the kinds of conditions. Each declares its queries, and evaluates their results."""
+"""Implements the kinds of alert conditions. Each declares its metric queries, and evaluates their results."""

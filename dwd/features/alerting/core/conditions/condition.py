@@ -1,6 +1,6 @@
-"""Defines what all conditions share: their inputs, and their three possible states.
+"""Defines what all alert conditions share: their inputs, and their three possible states.
 
-Invariant: missing data never counts as healthy. Any result that depends on it is `UNKNOWN`.
+Invariant: missing data never counts as healthy. A result that depends on missing data is `UNKNOWN`.
 """
 
 from __future__ import annotations
@@ -81,7 +81,10 @@ class Readings:
     silent: frozenset[str] = frozenset()
     """The nodes that did not answer."""
     down: frozenset[str] = frozenset()
-    """The nodes that the control group lists as down. They serve nothing, so totals are complete without them."""
+    """The nodes that the control Raft group lists as down.
+
+    They serve no requests, so cluster-wide totals are complete without them.
+    """
     unready: frozenset[str] = frozenset()
     """The nodes whose gauges may still be unset, because the nodes have just started or do not report."""
     leader_unready: bool = False

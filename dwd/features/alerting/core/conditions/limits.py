@@ -1,6 +1,7 @@
-"""Conditions that compare a number with a limit: a level, a counter's increase, or the ratio of two signals.
+"""Alert conditions that compare a number with a limit: a latest value, a counter's increase, or a ratio.
 
-Each has a message template, `says`, in which `{value}` stands for the observed number.
+The numbers come from a `Signal`, which is a metric query with its unit. Each condition has a message template, `says`,
+in which `{value}` stands for the observed number.
 """
 
 from __future__ import annotations

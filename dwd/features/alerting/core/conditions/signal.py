@@ -53,7 +53,7 @@ class Unit(Enum):
 
 @frozen
 class Signal:
-    """A metric query with its unit. `of_leader` means that only the control group's leader reports the metric."""
+    """A metric query with its unit. `of_leader` means that only the control Raft group's leader reports the metric."""
 
     query: Query
     unit: Unit = Unit.COUNT

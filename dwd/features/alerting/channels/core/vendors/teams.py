@@ -14,9 +14,10 @@ from dwd.features.alerting.core.rule import Severity
 
 LINE_MAX = 1_000
 DETAILS_MAX = 7_000
-"""The size limit of a card's details.
+"""The size limit of a card's details, in UTF-8 bytes.
 
-Teams accepts 28 KB, counted in UTF-16. The details and the card's other three lines therefore stay below 14 KB.
+Teams accepts 28 KB, counted in UTF-16, which can take twice the space. The details and the card's other three lines
+must therefore stay below 14 KB.
 """
 _COLOURS = {Severity.CRITICAL: "Attention", Severity.WARNING: "Warning", Severity.INFO: "Accent"}
 

@@ -1,9 +1,11 @@
 """Builds generic webhook requests in dwd's own JSON format. The signature covers the time, to prevent replays.
 
+Each request has these headers. The signature is sent only if the channel has a signing key.
+
     X-Dwd-Delivery: ID                      the same on every attempt
     X-Dwd-Signature: t=SECONDS,v1=HEX       HEX = HMAC-SHA256(key, SECONDS "." body)
 
-Hazard: receivers parse this document. It may only gain members.
+Hazard: receivers parse the JSON body. Fields may be added to it, but never changed or removed.
 """
 
 from __future__ import annotations
