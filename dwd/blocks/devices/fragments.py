@@ -135,7 +135,7 @@ class FragmentRouter:
         self.before_delete: Callable[[float], Awaitable[None]] | None = None
         """An optional hook that is awaited before a delete, and may delay or refuse it.
 
-        Its argument is a lower bound on the seconds since the fragments were released.
+        Its argument is a lower bound on how many seconds the fragments have been unreferenced.
         """
 
     def put(self, fragment: PutFragment, *, deadline: float) -> Awaitable[None]:

@@ -79,7 +79,7 @@ class LocalFragments:
         return await list_with_owners(self._device(device), after, limit, before)
 
     async def raise_fence(self, device: DeviceId, epoch: LayoutEpoch) -> None:
-        """Makes the device reject writes that use older layouts. Raises StorageFailed."""
+        """Makes the device reject writes whose placement table is older than `epoch`. Raises StorageFailed."""
         target = self._device(device)
         if epoch > target.fence.epoch:
             await target.run(lambda: target.fence.raise_to(epoch))

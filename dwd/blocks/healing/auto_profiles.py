@@ -1,6 +1,8 @@
-"""Decides which blocks the `auto` profile converts to another redundancy scheme.
+"""Decides which blocks to convert to another redundancy scheme, in buckets that use the `auto` profile.
 
-The rules are in `dwd.blocks.placement.core.conversion`. This module applies them to the cluster's current state.
+A profile says how a bucket's blocks are replicated or erasure-coded. The `auto` profile chooses this from the devices
+that the cluster has, so its choice can change. The rules are in `dwd.blocks.placement.core.conversion`. This module
+applies them to the cluster's current state.
 """
 
 from __future__ import annotations
@@ -27,10 +29,10 @@ from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.view import ControlView
 
 CONVERSION_VERSION = 20
-"""The first cluster version that converts a block even if the layout still has enough devices for its scheme.
+"""The first cluster version that converts a block even if the cluster still has enough devices for its scheme.
 
-Earlier versions leave such blocks alone. A rolling upgrade waits at every node for repairs to finish, so conversions
-would delay it.
+Until the cluster is upgraded to this version, such blocks are left alone. A rolling upgrade waits at every node for
+repairs to finish, and conversions count as repairs, so they would delay the upgrade.
 """
 
 
@@ -38,7 +40,8 @@ would delay it.
 class Conversion:
     """The redundancy scheme that a block should be converted to.
 
-    If the block already has this scheme, the conversion only clears the `wanted` field of the block's row.
+    If the block already has this scheme, no data is rewritten. The conversion then only clears the `wanted` field of
+    the block's metadata row, which names the scheme that the block is waiting for.
     """
 
     scheme: Profile
@@ -49,7 +52,10 @@ class Conversion:
 
 
 class AutoProfiles:
-    """Plans conversions from this node's copy of the control state. Methods raise Unavailable without a layout."""
+    """Plans conversions from this node's copy of the cluster-wide state.
+
+    Its methods raise Unavailable while there is no layout, the table that assigns blocks to devices.
+    """
 
     def __init__(
         self, *, view: ControlView, topology: Topology, store: ErasureBlockStore, get_version: Callable[[], int]
@@ -64,14 +70,17 @@ class AutoProfiles:
         return self._view.revision((Part.TOPOLOGY, Part.BUCKETS)) + self._get_version()
 
     def find_stronger_profile(self, bucket: str, stored: Profile) -> Profile | None:
-        """Returns the stronger profile that the bucket's standard-class blocks must be converted to, if any."""
+        """Returns the stronger profile to which the bucket's blocks of profile `stored` must be converted, if any.
+
+        This covers only blocks of the standard storage class.
+        """
         row, settings, domains = self._view.bucket(bucket), self._view.topology(), self._store.domains()
         if row is None or stored.fragments > domains.devices or not self._is_enabled(bucket):
             return None
         return choose_required_profile(stored, policy_of(row, settings), domains, TIER.effective_value(settings))
 
     def promises_redundancy(self, bucket: str) -> bool:
-        """Returns whether the bucket's new blocks get more than one copy."""
+        """Returns whether the bucket's new blocks get any redundancy: extra replicas or parity fragments."""
         row, settings = self._view.bucket(bucket), self._view.topology()
         if row is None:
             return False
@@ -110,9 +119,11 @@ class AutoProfiles:
         )
 
     def _may_lower_protection(self, row: StoredBlock, scheme: Profile) -> bool:
-        """Returns whether an operator asked for the lower protection.
+        """Returns whether the block may be converted to the weaker `scheme`, because an operator is removing its
+        devices.
 
-        Going down to one copy requires a node drain or removal, which needs --force. A device drain is not enough.
+        Going down to one copy is allowed only if a whole node is drained or removed, which needs --force. Draining a
+        device is not enough.
         """
         for view in self._topology.devices().values():
             if not view.writable and view.health is not DeviceHealth.LOST and not self._is_leaving(view.device):

@@ -58,9 +58,9 @@ class BadFragmentWorker:
         self._grace_ms = int(grace_seconds * 1000)
 
     async def work(self) -> Progress:
-        """Reports one page of corrupt fragments to repair, and deletes the fragments that no row refers to.
+        """Reports one page of corrupt fragments to repair, and deletes those whose block has no metadata row.
 
-        Raises Unavailable while a shard does not answer, because that shard might refer to a fragment.
+        Raises Unavailable while a metadata shard does not answer, because that shard might have the row.
         """
         findings = self._bad_fragments.peek(PAGE)
         if not findings:

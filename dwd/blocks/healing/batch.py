@@ -16,11 +16,13 @@ SINGLES_AT_ONCE = 32
 async def update_rows(
     catalogue: BlockCatalogue, group: GroupId, updates: Sequence[UpdateBlock], *, deadline: float
 ) -> list[DwError | None]:
-    """Updates block rows by compare-and-swap, and returns None or an error for each update.
+    """Updates the metadata rows of blocks by compare-and-swap, and returns None or an error for each update.
 
-    The errors are those that `update_block` would raise. One command applies the updates up to the first rejected one.
-    The rest are sent individually, so that each gets its own error. An update that may have been applied is never
-    resent. The row may since have returned to its old value, and the update would then apply twice.
+    The errors are those that `update_block` would raise. One command applies the updates in order, and stops at the
+    first one that is rejected. The rest are sent individually, so that each gets its own error.
+
+    An update that may have been applied is never resent. The row may since have returned to its old value, and the
+    update would then apply twice.
     """
 
     async def update_row(update: UpdateBlock) -> DwError | None:

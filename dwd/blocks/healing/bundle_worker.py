@@ -51,7 +51,7 @@ _MOVED = metrics.counter(
 
 
 class BundleWorker:
-    """Rewrites one bundle at a time, paced by the worker runner."""
+    """A background worker that compacts one bundle at a time."""
 
     name = "blocks.bundles"
     idle_seconds = 15.0
@@ -80,7 +80,10 @@ class BundleWorker:
         return self._idle_groups.seconds_until_recheck(led, self._meta.position, self._clock.monotonic())
 
     async def work(self) -> Progress:
-        """Processes one bundle in each shard that this node leads. Raises the last error at the end of a round."""
+        """Processes one bundle in each shard that this node leads.
+
+        An error does not stop the work. The last error is raised once all shards have been searched to the end.
+        """
         meta = self._meta
         groups = [group for group in meta.shards() if meta.leads(group) and meta.version(group) >= schema.VERSION]
         self._idle_groups.retain_only(groups)
@@ -179,7 +182,8 @@ class BundleRewriter:
     ) -> None:
         """Writes the objects in `moving` into a new block owned by `key`, and commits the move.
 
-        If the commit's outcome is unknown, the new block is kept. The orphan sweep deletes it if no row references it.
+        If the commit's outcome is unknown, the new block is kept. If the commit did fail, the periodic sweep for
+        unreferenced fragments deletes the block later.
         """
         owner, members = Owner(bucket=bucket.name, key=key), [owned.member for owned in moving]
         live_data = b"".join([extract_member(data, member) for member in members])

@@ -1,13 +1,13 @@
 """The format of a fragment on disk and on the wire: a header, per-page checksums, then the data.
 
-On disk, a fragment is the payload of one journal frame of kind FRAGMENT. Version 1 has the following big-endian layout.
-Each field is preceded by its byte offset.
+On disk, a fragment is the payload of one frame (record) of kind FRAGMENT in the device's append-only journal. Version 1
+has the following big-endian layout. Each field is preceded by its byte offset.
 
-     0 version u8 | 1 index u8 | 2 data u8 | 3 parity u8 | 4 kind u8 (0 copies, 1 Reed-Solomon) | 5 bucket length u8
-     6 key length u16 | 8 block id (16) | 24 block length u32 | 28 block crc32c u32 | 32 fragment length u32
+    0 version u8 | 1 index u8 | 2 data u8 | 3 parity u8 | 4 kind u8 (0 copies, 1 Reed-Solomon) | 5 bucket length u8
+    6 key length u16 | 8 block id (16) | 24 block length u32 | 28 block crc32c u32 | 32 fragment length u32
     36 partition u32 | 40 layout epoch u64
     48 bucket, key (UTF-8) | crc32c u32 of each page of PAGE_BYTES | crc32c u32 of all preceding bytes
-       the fragment's bytes
+    the fragment's bytes
 
 A frame of kind TOMBSTONE lists deleted fragments, with 17 bytes for each: the block id and the fragment index.
 
@@ -55,7 +55,7 @@ class FragmentKey:
 class FragmentHead(NamedTuple):
     """A fragment's decoded header. `raw` is its encoding, and `size` is that encoding's length.
 
-    Every read decodes two headers, so this is a tuple, and rarely used fields are decoded on demand.
+    Headers are decoded on every read. For speed, this class is a tuple, and decodes rarely used fields on demand.
     """
 
     key: FragmentKey

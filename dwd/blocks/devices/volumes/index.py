@@ -1,4 +1,4 @@
-"""Maps each fragment of a device to its location. The index is an SQLite cache of the volumes' contents.
+"""An SQLite index of where each fragment is in a device's volumes (append-only files). It can be rebuilt from them.
 
 Every change is first made durable in the volumes. It is then buffered in memory, and flushed to the index in batches.
 Each flush stores a checkpoint: the volume position up to which the index is complete. After a crash, the changes that
@@ -57,7 +57,7 @@ RECENT_MAX = 16_384
 """The number of fragment locations cached in memory per device."""
 
 _OFFSET_BITS = 40
-"""The number of low bits of a copy id that hold the offset. The other bits hold the volume number.
+"""The number of low bits of `Place.copy_id` that hold the offset. The other bits hold the volume number.
 
 Volumes are smaller than 2^40 bytes, and there are fewer than 2^24 of them.
 """

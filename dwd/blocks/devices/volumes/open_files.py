@@ -1,4 +1,6 @@
-"""Caches volume files opened for reading, and closes an evicted file only after its last reader finishes.
+"""Caches the open files of a device's volumes (append-only files of fragments) for reading.
+
+A file that is evicted from the cache is closed only after its last reader finishes.
 
 Hazard: the next file opened reuses a closed file's descriptor, so a remaining reader would read the wrong file.
 

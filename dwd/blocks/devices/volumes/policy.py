@@ -1,4 +1,7 @@
-"""Configures the journal to write volumes: their size, preallocation and paths."""
+"""Configures the size, preallocation and paths of volumes, the append-only files that store a device's fragments.
+
+The volumes are written by the general-purpose journal (`dwd.runtime.journal`), which calls them segments.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,10 @@ from dwd.runtime.journal.frames import Frame
 
 @dataclass(slots=True)
 class Note:
-    """Tells the submitter of frames where their batch ended. The writer thread sets `tail` to that position."""
+    """Tells a caller that appends to the journal where the batch with its data ended.
+
+    The journal's writer thread sets `tail` to that position.
+    """
 
     tail: Tail | None = None
 
@@ -49,7 +55,7 @@ class VolumePolicy:
         return b""
 
     def opening(self, segment: int) -> Sequence[Frame]:  # noqa: ARG002 - volumes stand alone
-        """Returns the frames to write at the start of a new volume. There are none."""
+        """Returns the journal records (frames) to write at the start of a new volume. There are none."""
         return ()
 
     def committed(self, notes: Sequence[object]) -> None:

@@ -1,10 +1,13 @@
-"""Scans the volumes at startup to bring the index up to date and find the append position.
+"""Scans a device's volumes at startup, to bring its fragment index up to date and find the append position.
 
-The scan begins at the index's checkpoint, so a normal start reads only the tail. A damaged range loses only the
-fragments in it, and repair rebuilds them from other devices. A torn final batch is truncated unless it contains intact
-fragments. If a volume is missing or shorter than expected, the affected fragments are dropped from the index. Gaps in
-batch numbers are normal, because compaction removes volumes. Only the newest volumes are opened to check their sizes.
-If an older one was truncated, reads and the scrub find its fragments corrupt.
+A volume is an append-only file of fragments, which are written in numbered batches. The scan begins at the index's
+checkpoint, the position up to which the index is complete. So a normal start reads only the last batches.
+
+A damaged range loses only the fragments in it, and repair rebuilds them from other devices. A torn final batch is
+truncated unless it contains intact fragments. If a volume is missing or shorter than expected, the affected fragments
+are dropped from the index. Gaps in batch numbers are normal, because compaction removes volumes. Only the newest
+volumes are opened to check their sizes. If an older volume was truncated, a later read or scrub reports its lost
+fragments as corrupt.
 
 Hazard: after a process crash, the page cache can hold batches that were never successfully synced. The last volume is
 therefore synced and dropped from the cache before it is scanned.
@@ -75,7 +78,7 @@ def recover(files: Files, directory: Path, journal: bytes, index: FragmentIndex,
 
 
 def decode_index_changes(frame: FrameHeader, payload: memoryview) -> Iterator[Change]:
-    """Yields the index changes that one frame causes. Raises Corrupt or VersionRefused."""
+    """Yields the index changes that one record (frame) of a volume causes. Raises Corrupt or VersionRefused."""
     if frame.kind == FRAME_TOMBSTONE:
         yield from ((key, None) for key in decode_keys(payload))
     elif frame.kind == FRAME_FRAGMENT:
@@ -209,9 +212,10 @@ class _Scan:
         return self._batches - batches_before
 
     def _recover_torn_batch(self, file: File, segment: int, gap: Gap) -> Tail | None:
-        """Truncates a torn final batch, unless it has intact frames.
+        """Truncates a torn final batch and returns None, unless the batch has intact records (frames).
 
-        Those frames may have been acknowledged before the batch was damaged.
+        Intact records may have been acknowledged before the batch was damaged, so they are kept. The result is then the
+        append position after the batch.
         """
         if gap.sound:
             frames = (*(gap.damaged or ()), *(frame for frame, _ in gap.sound))

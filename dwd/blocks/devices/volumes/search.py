@@ -1,7 +1,8 @@
-"""Searches the volumes of a device for deleted fragments of some buckets, so that compaction can remove their bytes.
+"""Searches a device's volumes for the deleted fragments of given buckets, so that compaction can remove their bytes.
 
-The index has no record of deleted fragments, so the search reads the volumes themselves. It matches the bucket name in
-each fragment's header. It therefore also finds earlier copies, and blocks that a rewrite or a new profile has replaced.
+A volume is an append-only file of fragments. The device's index has no record of deleted fragments, so the search reads
+the volumes themselves. It matches the bucket name in each fragment's header. It therefore also finds earlier copies of
+a fragment, and fragments of blocks that have since been rewritten or re-encoded.
 
 Invariant: the search moves past a volume only after reading all of it without a match, or after the volume is removed.
 A damaged range could hide a deleted fragment, so it counts as a match.
@@ -45,9 +46,10 @@ class VolumeSearch:
         return 1 if self._left is None else len(self._left)
 
     async def step(self) -> int | None:
-        """Advances the search, and returns a sealed volume that must be compacted, if any.
+        """Advances the search, and returns the number of a volume that must be compacted, if any.
 
-        Every call returns the same volume until compaction has removed the volume. Raises the same errors as an append.
+        If that volume is still being appended to, a new volume is started first. Every call returns the same volume
+        until compaction has removed it. Raises the same errors as an append.
         """
         volumes = self.volumes
         try:

@@ -1,8 +1,8 @@
-"""Scales the volume size, allocation step and reserved space to the size of a device.
+"""Scales the volume size, preallocation step and reserved space to the size of a device.
 
-Compaction frees space, but must copy a volume's live fragments before it deletes the volume. Some space is therefore
-reserved for compaction. More is reserved for repair, so that repair continues on a device that is too full for client
-writes. The space is divided like this:
+A volume is an append-only file of fragments. Compaction frees space, but must copy a volume's live fragments before it
+deletes the volume. Some space is therefore reserved for compaction. More is reserved for repair, so that repair
+continues on a device that is too full for client writes. The space is divided like this:
 
     0 ........ for clients ........ | for repair | for compaction, deletions, the index |
 

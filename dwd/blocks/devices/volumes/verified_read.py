@@ -1,4 +1,4 @@
-"""Reads a fragment at its indexed location, and verifies its identity and checksums."""
+"""Reads a fragment from the location that the device's index gives, and verifies its identity and checksums."""
 
 from __future__ import annotations
 

@@ -40,7 +40,7 @@ from dwd.runtime.os_files import read_uncached
 OVERLAY_FLUSH_ROWS = 4_096
 """The number of unflushed changes at which a flush is due."""
 OVERLAY_ROWS_MAX = 200_000
-"""The number of unflushed changes at which puts are refused. The index is then too slow or cannot be written."""
+"""The number of unflushed changes at which puts are refused. Reaching it means that the index is slow or failing."""
 MOVES_MAX = 3
 """The maximum number of times that a read is retried because compaction moved the fragment during the read."""
 
