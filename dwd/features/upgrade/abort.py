@@ -47,8 +47,8 @@ async def save_upgrade(context: UpgradeContext, job: RunningJob, changed: Upgrad
 async def stop(context: UpgradeContext, job: RunningJob, upgrade: Upgrade, reason: str) -> DwError:
     """Marks the upgrade as stopped, and returns the error that the job should raise.
 
-    A node that failed keeps its restart notices, which tell the cluster to expect its absence. They stay until they
-    expire.
+    It does not withdraw a failed node's restart notices, which tell the cluster that the node is expected to be down.
+    Those notices stay until they expire.
     """
     return stopped_error(await save_upgrade(context, job, replace(upgrade, phase=Phase.STOPPED, reason=reason)))
 
@@ -72,7 +72,10 @@ async def roll_back(context: UpgradeContext, job: RunningJob, upgrade: Upgrade, 
 
 @asynccontextmanager
 async def stop_on_error(context: UpgradeContext, job: RunningJob) -> AsyncIterator[None]:
-    """Stops the upgrade when an error ends its job, so that the record shows the reason."""
+    """Marks the upgrade as stopped if the enclosed code raises an error that ends the job.
+
+    The error's message is stored with the upgrade, so that an operator can see why it stopped.
+    """
     try:
         yield
     except DwError as error:

@@ -50,7 +50,10 @@ class LiveCluster:
         return min((policy.goal for policy in self._survey.policies()), key=list(Goal).index, default=Goal.NONE)
 
     async def objections(self, going: Collection[NodeId], *, forced: bool) -> tuple[str, ...]:
-        """Returns the reasons not to stop the nodes in `going`. With `forced`, omits those that can be overridden."""
+        """Returns the reasons why it is unsafe to stop the nodes in `going`.
+
+        With `forced`, it omits the reasons that an operator may override.
+        """
         picture = await self._assessor.picture()
         verdict = await self._survey.aside(
             partial(run_preflight_checks, picture, frozenset(going), self._survey.policies())

@@ -29,21 +29,26 @@ class UpgradeContext:
     method: Method
     """How nodes change their binary if the upgrade's spec names no method."""
     switcher: Callable[[Method], Switcher]
-    """Returns the switcher for a method. Raises InvalidArgument if this node is not set up for that method."""
+    """Returns the `Switcher` that changes a node's release by the given method.
+
+    Raises InvalidArgument if this node is not set up for that method.
+    """
 
     def deadline(self) -> float:
         return self.clock.monotonic() + CALL_SECONDS
 
     async def live_job(self, job: int) -> JobRow | None:
-        """Reads a job's row linearizably. Returns None if the job has finished or does not exist."""
+        """Reads a job's current state linearizably. Returns None if the job has finished or does not exist."""
         row = (await self.meta.read(GetJob(job=JobId(job)), deadline=self.deadline())).job
         return None if row is None or row.is_finished else row
 
     async def find_rollback_release(self, series: str, method: Method) -> str:
-        """Returns the release to roll back to when an operator switched the nodes manually.
+        """Returns the release to roll back to, for an upgrade in which an operator replaced the binaries manually.
 
-        This is the latest installed release of `series`. If none is found, it is the latest release of that series
-        known from the last upgrade, or else patch 0.
+        `series` is the major and minor version that ran before, such as "1.2". The result is the latest release of that
+        series that is installed on the first node. If there is none, it is the release that the last recorded upgrade
+        left running, provided that it belongs to `series`. Otherwise it is the first release of the series, such as
+        1.2.0.
         """
         known = [Release.parse(f"{series}.0")]
         if (last := await self.store.newest()) is not None:

@@ -1,4 +1,4 @@
-"""Checks that no upgrade was left unfinished."""
+"""Defines the `dwctl doctor` checks that report mixed node versions and unfinished upgrades."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ SOURCE = "upgrade"
 
 @frozen
 class Upgrade:
-    """An upgrade that is not over."""
+    """An unfinished upgrade. `halted` means that it cannot continue until an operator acts."""
 
     summary: str
     halted: bool = False

@@ -1,4 +1,4 @@
-"""Upgrades and rolls back a running cluster, node by node."""
+"""Declares the upgrade feature, which upgrades or rolls back a running cluster, node by node."""
 
 from dwd.api.admin.kinds.declaration import KINDS
 from dwd.api.admin.points import CLUSTER_REASONS, CLUSTER_STATUS, EXPLAINERS

@@ -1,14 +1,15 @@
 """Implements the job "upgrade.finalize", which activates the data formats of the running release.
 
-The cluster's active version decides which formats and commands the nodes may use. The job has three steps:
+The cluster stores a number, the active version, that decides which formats and commands the nodes may use. The job has
+three steps:
 1. It tests the migrations on copies of the data. A failure here changes nothing. The step is skipped if the job is
    forced, or if no rows would change.
 2. It raises the active version to that of the running release. From then on, the earlier release cannot run the
    cluster.
 3. It migrates the metadata rows, at the rate that the argument `rows_per_second` sets.
 
-If an operator replaced the binaries manually, the job also records that upgrade, so that it can be rolled back. After a
-failure or cancellation the cluster keeps serving, and a new finalize job resumes the work.
+If an operator replaced the binaries manually, no upgrade was recorded. The job then records one, so that it can be
+rolled back. After a failure or cancellation the cluster keeps serving, and a new finalize job resumes the work.
 """
 
 from __future__ import annotations
@@ -52,7 +53,7 @@ PACES = range(10, 1_000_001)
 class Details:
     version: int
     number: int
-    """The number of the open upgrade, or 0 if there is none."""
+    """The sequence number of the upgrade that is in progress, or 0 if there is none."""
 
 
 class FinalizeKind:
@@ -170,7 +171,7 @@ class FinalizeKind:
         return upgrade
 
     async def _require_ready(self) -> int:
-        """Returns the active version. Requires all nodes to be ready, unless the version is already raised."""
+        """Returns the active version. If it has yet to be raised, first checks that every node is ready for that."""
         active = (await self._engine.ledger(CONTROL_GROUP)).version
         if active < self._engine.newest:
             await self._engine.require_ready()
@@ -221,7 +222,10 @@ class FinalizeKind:
         await self._store.change(number, change, fence=job.fence)
 
     async def _record_manual_upgrade(self, job: RunningJob, series: str, by: str) -> None:
-        """Records a manual upgrade from `series`, before the active version rises."""
+        """Records an upgrade for which an operator replaced the binaries manually.
+
+        `series` is the major and minor version that ran before. Call this before the active version rises.
+        """
         order = UpgradeSpec(target=str(THIS), method=self._context.method)
         source = await self._context.find_rollback_release(series, order.method)
         upgrade = Upgrade(number=0, order=order, source=source, phase=Phase.FINALIZING, by=by, soaked=NO_CANARY)

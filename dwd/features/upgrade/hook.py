@@ -88,7 +88,8 @@ class HookSwitcher:
     async def _run(self, *words: str, expires: int) -> tuple[int, str]:
         """Runs the hook, and returns its exit code and the end of its output.
 
-        If the job runner stops, the hook keeps running: the hook may have stopped this daemon and must restart it.
+        The hook keeps running if this task is canceled or this daemon exits. The hook itself may have stopped this
+        daemon, and it must still start the daemon again.
         """
         environment = {name: os.environ[name] for name in _INHERITED_VARIABLES if name in os.environ}
         environment["SWITCH_EXPIRES"] = str(expires)

@@ -1,4 +1,4 @@
-"""Declares what upgrades store in the control group."""
+"""Declares the kinds of records that upgrades store in the control Raft group, which holds cluster-wide state."""
 
 from __future__ import annotations
 

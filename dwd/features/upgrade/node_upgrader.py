@@ -1,19 +1,22 @@
 """Moves nodes from one release to another, stage by stage (`dwd.features.upgrade.core.values.Stage`).
 
-The upgrade job runs on one node at a time, called the runner, which holds the job's lease.
-Invariant: each stage is written to the control group, under that lease, before its work begins. A runner that takes
-over can therefore find every node that may be out of service. It finishes those nodes before it starts another.
+One node, called the runner, holds the upgrade job's lease and runs the job. Another node takes over if it fails.
 
-Hazard: a runner that has lost its lease must not switch a node. The lease is therefore confirmed just before a switch
-request is sent, and the request expires soon afterwards. A supervisor of release 1.1 ignores that expiry, and an
-operator's hook program may ignore it too. In those cases only the runner checks the expiry.
+Invariant: before a stage begins, the runner records it in the control Raft group, under that lease. A new runner can
+therefore find every node that may be out of service. It finishes those nodes before it starts another.
 
-Before a node restarts, two notices about it are stored in the control group. Every release honors them:
-* The failover notice makes the node report that it is not ready, and give up its leaderships. The node closes each
+Hazard: a runner that has lost its lease must not switch a node to another release. The lease is therefore confirmed
+just before a switch request is sent, and the request expires soon afterwards. The receiver may ignore that expiry: the
+supervisor process of release 1.1 does, and an operator's hook program may. Then only the runner checks it.
+
+Before a node restarts, two restart notices about it are stored in the control group. Every release honors them:
+
+* The failover notice makes the node report that it is not ready, and give up its Raft leaderships. The node closes each
   connection after the next response, but refuses no client.
 * The maintenance notice keeps the node's data from being rebuilt elsewhere, and mutes its alerts.
 
 Invariants:
+
 * The notices expire automatically, so an abandoned upgrade leaves none behind.
 * A notice that an operator published is neither replaced nor withdrawn.
 """
@@ -48,13 +51,16 @@ NOTICE_SECONDS = 900
 BY = "the upgrade"
 _KINDS = (AbsenceKind.MAINTENANCE, AbsenceKind.FAILOVER)
 PATIENCE_SECONDS = 420.0
-"""A stage fails after this long without progress. It covers a drain and the supervisor's start timeout."""
+"""A stage fails after this long without progress.
+
+The time is enough for a daemon to finish its requests and stop, plus the supervisor's timeout for starting the new one.
+"""
 CRASHES_MAX = 3
 HOOK_TRIES_MAX = 10
-"""Limits the hook attempts per node.
+"""The most times that the operator's hook program is started for one node.
 
-A hook may kill the calling daemon without switching anything. Each new job runner restarts the timeout, so the timeout
-alone would never end that loop.
+A faulty hook may kill the daemon that runs the job without switching anything. The next runner then calls the hook
+again, and counts PATIENCE_SECONDS from zero. Without this limit, that loop would never end.
 """
 NODES_A_SECOND = 50
 """The most nodes to query per second. Each poll queries every node, so a large cluster is polled less often."""
@@ -99,11 +105,12 @@ class _Waiting:
 
 
 class NodeUpgrader:
-    """Upgrades or rolls back nodes for one job runner.
+    """Upgrades nodes, or rolls them back if `back` is set, for one job runner.
 
-    With `heals`, a node is done only once redundancy is restored. `holdup` returns the reason why a wave (the nodes
-    that restart together) must not be stopped now, if any. It is called again just before each switch, because another
-    node may have failed meanwhile.
+    If `heals` is set, a node counts as done only once the redundancy of the data is restored.
+
+    `holdup` returns the reason why the nodes that restart together must not be stopped now, or an empty string. It is
+    called just before each switch, because another node may have failed since these nodes were chosen.
     """
 
     def __init__(
@@ -245,7 +252,8 @@ class NodeUpgrader:
     async def _count_try(self, passage: NodeUpgrade, waiting: _Waiting) -> tuple[str, bool]:
         """Records one hook attempt, and returns the same pair as `_request_switch`.
 
-        The switch request waits for the next poll, because a node may fail during this write.
+        The hook is not started until the next poll. Another node may fail during this write, so the safety check needs
+        a new snapshot of the cluster.
         """
         if passage.tries >= HOOK_TRIES_MAX:
             return (

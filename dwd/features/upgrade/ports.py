@@ -20,7 +20,10 @@ from dwd.meta.core.control.rows import NodeRow
 from dwd.meta.jobs.kinds import RunningJob
 
 SWITCH_VALID_SECONDS = 10.0
-"""A switch request expires this long after its sender has confirmed the job's lease."""
+"""How long a request to switch a node stays valid.
+
+The limit keeps a delayed request from taking effect after its sender has lost the upgrade job's lease.
+"""
 
 Confirm = Callable[[], Awaitable[None]]
 """A callback that runs just before a node is switched. It raises DwError if the switch is no longer allowed."""
@@ -31,9 +34,10 @@ async def confirm_always() -> None:
 
 
 class Switcher(Protocol):
-    """Changes the binary of a node.
+    """Changes the release that a node runs.
 
-    Every call has a deadline, may be repeated, and raises DwError. `Unavailable` means: ask again.
+    Every call has a deadline, and is safe to repeat. A failed call raises DwError. After `Unavailable`, the caller
+    should retry.
     """
 
     def sequence(self, nodes: Sequence[NodeRow], *, back: bool) -> tuple[NodeRow, ...] | None:
@@ -55,8 +59,10 @@ class Switcher(Protocol):
         """Requests a graceful restart into the release. Returns once the request will survive any crash.
 
         It does nothing if the release is already active. It calls `confirm` just before it acts, and raises whatever
-        `confirm` raises. The request's expiry or precondition is fixed before that call, so a stall cannot keep the
-        request valid for longer.
+        `confirm` raises.
+
+        The request carries an expiry time or a precondition, which is chosen before `confirm` is called. If this
+        process stalls after the confirmation, the request therefore goes stale instead of taking effect late.
         """
         ...
 
@@ -69,7 +75,10 @@ class Cluster(Protocol):
         ...
 
     def weakest_goal(self) -> Goal:
-        """Returns the largest kind of failure domain whose loss every bucket is meant to survive."""
+        """Returns the weakest survival goal of any bucket.
+
+        A survival goal is the kind of failure domain, such as a node or a zone, whose loss a bucket must survive.
+        """
         ...
 
     async def objections(self, going: Collection[NodeId], *, forced: bool) -> tuple[str, ...]:
@@ -93,12 +102,15 @@ class Cluster(Protocol):
 
 
 class Downgrader(Protocol):
-    """Reverts the finalization of an upgrade."""
+    """Reverts the finalization of an upgrade by lowering the cluster's active version.
+
+    The active version is the number that decides which data formats the nodes may use.
+    """
 
     async def way_back(self, version: int) -> tuple[str, ...]:
         """Returns what lowering the active version would do. Raises SafetyRefused where it cannot be done."""
         ...
 
     async def go_back(self, job: RunningJob, version: int) -> None:
-        """Lowers the active version. It is safe to repeat, and may use the job's cursor."""
+        """Lowers the active version. It is safe to repeat, and may save its progress in the job's cursor."""
         ...

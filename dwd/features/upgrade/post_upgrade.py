@@ -1,4 +1,7 @@
-"""Finalizes an upgrade automatically at its scheduled time, after the job that upgraded the nodes has ended."""
+"""Finalizes an upgrade automatically at its scheduled time, after the job that upgraded the nodes has ended.
+
+Finalizing enables the data formats of the new release.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,8 @@ class Copy(RecordCopy, Protocol):
 class PostUpgradeWorker:
     """The worker "upgrade.tend", which starts automatic finalization.
 
-    It runs on every node, but makes no calls unless the local control replica shows that finalization is due.
+    It runs on every node, and reads the node's own replica of the control Raft group. It makes remote calls only if
+    finalization is due and this node leads that group.
     """
 
     name = "upgrade.tend"
@@ -50,9 +54,10 @@ class PostUpgradeWorker:
         )
 
     async def _finalize(self, upgrade: Upgrade) -> None:
-        """Starts the finalize job. A refusal is recorded, and the worker tries again later.
+        """Starts the finalize job. If the start is refused, the reason is stored and the worker tries again later.
 
-        A job that started is never restarted: if it fails or is canceled, an operator decides what to do.
+        Once the job has started, the worker never starts another. If the job fails or is canceled, an operator decides
+        what to do.
         """
         by, deadline = f"{upgrade.by} (auto-finalize)", self._context.clock.monotonic() + START_SECONDS
         try:

@@ -1,6 +1,7 @@
-"""Gathers the facts for the pre-flight checks from all sources concurrently, without changing anything.
+"""Runs the pre-flight checks that decide whether an upgrade may start. It changes nothing in the cluster.
 
-A failed or slow source fails only its own checks, so an operator sees every blocker at once.
+The checks read several sources concurrently, such as daemon status, disks and backups. If a source fails or is slow,
+only the checks that need it fail. The others still run, so an operator sees every problem at once.
 """
 
 from __future__ import annotations
@@ -42,12 +43,13 @@ ASKED_AT_ONCE = 64
 ROUNDS = 8
 """Nodes test the new release in this many rounds, not all at once.
 
-The test loads a node, and rounds leave most replicas of each group or block undisturbed.
+The test puts load on a node. With rounds, most replicas of each Raft group or block are undisturbed at any time.
 """
 TURN_SECONDS = 25.0
-"""The longest that a node waits for its round.
+"""The longest that a node waits for its turn to test the new release.
 
-All remaining nodes then test the release together, because each may need all of EXAMINE_SECONDS.
+After this time, all remaining nodes start together. Each test may take EXAMINE_SECONDS, so a later start could exceed
+RELEASE_SECONDS.
 """
 
 
@@ -68,7 +70,8 @@ class Preflight:
     async def run_checks(self, spec: UpgradeSpec, switcher: Switcher) -> tuple[PreflightResult, ...]:
         """Runs all checks, and returns one result per check.
 
-        Raises InvalidArgument, or Unavailable without a local replica of the control group.
+        Raises InvalidArgument if `spec` is invalid, or Unavailable if this node has no replica of the control Raft
+        group.
         """
         target = Release.parse(spec.target)
         checks.check_waivers(spec.waived)

@@ -1,4 +1,7 @@
-"""Reports the latest upgrade from the local replica of the control group, without a quorum or any remote call."""
+"""Reports the status of the latest upgrade.
+
+It reads this node's replica of the control Raft group, so it needs no quorum and makes no remote call.
+"""
 
 from __future__ import annotations
 

@@ -71,7 +71,11 @@ An average over the whole soak test would hide a fault that appears late.
 
 
 class RollKind:
-    """Implements the job. `findings` runs the pre-flight checks, and `series` returns the finalized series."""
+    """Implements the job "upgrade.roll".
+
+    `findings` runs the pre-flight checks. `series` returns the release series, such as 1.2, whose data formats the
+    cluster currently uses.
+    """
 
     name = ROLL
 
@@ -121,7 +125,11 @@ class RollKind:
             raise _make_rolled_back_error(await abort.roll_back(self._context, job, upgrade))
 
     async def verify(self, job: RunningJob) -> None:
-        """Concludes the job. The last step verified every node; rechecking could race with finalization."""
+        """Sets the job's final message.
+
+        It checks nothing, because the last step has verified every node. A second check could race with a finalize job
+        that has already started.
+        """
         upgrade = await self._store.require_newest()
         then = "" if upgrade.is_patch else "; rollback stays possible until `dwctl upgrade finalize`"
         job.conclude(f"every node runs {upgrade.order.target}; {upgrade.soaked}{then}")
@@ -177,12 +185,13 @@ class RollKind:
         await self._store.change(planned.number, take_over, fence=job.fence)
 
     def _require_not_finalized(self, planned: Upgrade) -> None:
-        """Raises Conflict if finalization has begun since the job was planned, because no node could then be rolled
-        back.
+        """Raises Conflict if finalization has begun since this job was planned.
 
-        A finalize job can start without an upgrade record, so that record cannot keep the two jobs apart. Instead, each
-        job looks for the other in the local replica of the control group. The later job always finds the earlier one,
-        because a replica applies the jobs in order.
+        Finalization enables the new data formats, so a node that fails to upgrade could no longer be rolled back.
+
+        The upgrade record cannot serve as a lock between the two jobs, because a finalize job can start without one.
+        Instead, each job looks for the other in its node's replica of the control Raft group. A replica applies job
+        starts in log order, so the later job always finds the earlier one.
         """
         finalizing = any(row.kind == FINALIZE for row in self._context.meta.view.live_jobs())
         if finalizing or Release.parse(f"{self._series().name}.0") > Release.parse(planned.source):
@@ -343,8 +352,8 @@ class Soak:
     async def _find_regression(self, *, last: bool) -> str:
         """Describes how the canary's errors, latency or SLOs have become worse, or returns an empty string.
 
-        It checks once per metric sample. A fault must appear in two consecutive checks, unless this is the `last`
-        check.
+        It checks once per metric sample. A fault must appear in two consecutive checks, unless `last` says that the
+        soak test ends now.
         """
         if self._watch.seconds < STEP or not (last or self._watch.seconds - self._judged_at >= STEP):
             return ""
@@ -357,8 +366,9 @@ class Soak:
         return fault if confirmed else ""
 
     def _compute_window(self) -> int:
-        """Returns the query window in seconds.
+        """Returns the length, in seconds, of the period over which the canary's metrics are queried.
 
-        The last sample is up to one step old, so the window is shortened by one step to exclude the restart.
+        Metrics are sampled every STEP seconds, so the period may end up to STEP seconds in the past. It is therefore
+        one STEP shorter than the soak test so far. Otherwise it could include the canary's restart.
         """
         return max(1, int(self._watch.seconds) // STEP - 1) * STEP

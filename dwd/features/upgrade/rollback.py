@@ -2,7 +2,8 @@
 
 The job has three steps:
 1. It takes over the upgrade, and cancels any job that is still working on it.
-2. If the upgrade was finalized, it reverts the migrations and lowers the cluster's active version.
+2. If the upgrade was finalized, the new release's data formats are in use. The job then reverts the migrations and
+   lowers the cluster's active version, the number that decides which formats the nodes may use.
 3. It switches the nodes back. Nodes that are down or have failed come first. The others follow in waves, which are
    groups of nodes that restart together.
 
@@ -37,7 +38,10 @@ from dwd.runtime.concurrency import for_each_concurrent
 TAKE_OVER, LOWER, WAVES = "take the upgrade over", "lower the active version", "roll back"
 ASKED_AT_ONCE = 64
 CHECK_SECONDS = 4.0
-"""How long a status request waits for the rollback plan. The status must work even if the cluster is broken."""
+"""How long a status request may spend planning a rollback, which it does to show whether a rollback is possible.
+
+The limit is short because the status must be available even if the cluster is broken.
+"""
 UNCHECKED = "unknown: the checks did not finish; run `dwctl upgrade rollback --dry-run`"
 
 
@@ -111,7 +115,10 @@ class RollbackKind:
         await abort.handle_cancellation(self._context, job)
 
     async def _take_over(self, job: RunningJob, details: Details) -> None:
-        """Takes over the upgrade. Cancels the other job first, so that its runner is fenced before any node moves."""
+        """Makes this job the owner of the upgrade.
+
+        It first cancels the job that owns the upgrade now, so that both jobs cannot switch nodes at the same time.
+        """
         upgrade, job_row = await self._store.require_newest(), await self._context.live_job(job.id)
         if upgrade.job == job.id:
             return
@@ -139,8 +146,8 @@ class RollbackKind:
     async def _plan_lowering(self, upgrade: Upgrade) -> tuple[str, ...]:
         """Describes the effects of lowering the active version. Raises SafetyRefused if it cannot be lowered.
 
-        Every node must run the upgrade's source or target release. Any other node would not be rolled back, and a node
-        of a later series could not even start afterwards.
+        Every node must run the upgrade's source or target release. Any other node would not be rolled back. If it ran a
+        later minor version, it could not even start afterwards.
         """
         if others := await self._list_nodes_on_third_release(upgrade):
             message = (
@@ -162,9 +169,11 @@ class RollbackKind:
             raise Conflict("upgrade.finalizing", "the upgrade is being finalized", hint=hint)
 
     async def _require_installed(self, upgrade: Upgrade) -> None:
-        """Raises SafetyRefused if a node lacks the earlier release's slot, or if no supervisor responds.
+        """Raises SafetyRefused if the earlier release is not installed on some node, or if no node's supervisor
+        responds.
 
-        This must be known before the version is lowered or any node is switched.
+        This must be known before the active version is lowered or any node is switched. The check applies only if
+        supervisors switch the releases.
         """
         if upgrade.order.method is not Method.SLOTS:
             return
@@ -224,7 +233,10 @@ def _require_not_rolled_back(upgrade: Upgrade) -> None:
 
 
 def _require_adjacent_series(upgrade: Upgrade) -> None:
-    """Raises SafetyRefused if a series was skipped, because both releases run together during a rollback."""
+    """Raises SafetyRefused if the upgrade skipped a release series, as in 1.1 to 1.3.
+
+    During a rollback, both releases run in the cluster at once. Only consecutive series can do that.
+    """
     if skips_a_series(Release.parse(upgrade.source), Release.parse(upgrade.order.target)):
         message = f"the upgrade skipped a series, and {upgrade.source} cannot run alongside {upgrade.order.target}"
         hint = "stay on this release, or restore a backup from before the upgrade into a new cluster"
@@ -232,7 +244,7 @@ def _require_adjacent_series(upgrade: Upgrade) -> None:
 
 
 def needs_version_downgrade(upgrade: Upgrade) -> bool:
-    """Returns whether going back has to lower the active version."""
+    """Returns whether rolling back this upgrade requires lowering the cluster's active version."""
     return upgrade.lowering or upgrade.phase in {Phase.FINALIZING, Phase.FINALIZED}
 
 

@@ -18,10 +18,10 @@ from dwd.objects.deleted_keys import KIND as DELETED_KEYS
 
 @frozen(kw_only=False)
 class RollbackGuard:
-    """Wraps the reverting of migrations with safety checks and cleanup.
+    """Reverts data migrations, with safety checks before and cleanup after.
 
-    It first runs the rollback checks that each kind of stored data declares. It also removes leftover data that the
-    earlier release cannot handle.
+    Each kind of stored data can declare checks that block a rollback, and those run first. The guard also removes
+    leftover data that the earlier release cannot handle.
     """
 
     migrations: Downgrader

@@ -37,7 +37,10 @@ class RolloutFailure:
 
 
 class Rollout:
-    """Upgrades or rolls back the nodes in waves. A forced rollback continues even if writes or redundancy suffer."""
+    """Upgrades or rolls back the nodes in waves.
+
+    With `forced`, a rollback restarts nodes even if writes may fail, and does not wait for redundancy to be restored.
+    """
 
     straggler = None
     """An obsolete attribute that is always None. It remains because programs written for 1.2 may read it."""
@@ -150,7 +153,7 @@ class Rollout:
     async def _choose_wave(
         self, snapshot: ClusterSnapshot, pending: Collection[str], forward: Mapping[str, NodeUpgrade]
     ) -> tuple[list[NodeSnapshot], str]:
-        """Returns the next wave, and why it has to wait."""
+        """Returns the next wave, and the reason why it cannot start yet. The reason is empty if it can start."""
         nodes, order = [snapshot.nodes[name] for name in sorted(pending)], self._upgrade.order
         # These cost the cluster nothing more: they need no restart, or the upgrade has left them down.
         if free := [
@@ -192,7 +195,7 @@ class Rollout:
     async def _has_failed(self, names: Collection[str]) -> bool:
         """Returns whether any named node began its upgrade without completing it.
 
-        The rollout must not wait for a repair that such a node blocks.
+        Such a node may be the reason why data cannot be repaired. Its rollback therefore must not wait for that repair.
         """
         return any(
             passage.stage is not Stage.DONE

@@ -17,7 +17,10 @@ START_SECONDS = 25.0
 
 
 class UpgradeService:
-    """A stateless service. Raises NotFound before the first upgrade, and whatever proposals and queries raise."""
+    """A stateless service that pauses and resumes upgrades.
+
+    Its methods raise NotFound if no upgrade was ever started. They also pass on errors from Raft reads and writes.
+    """
 
     def __init__(
         self,
@@ -33,7 +36,8 @@ class UpgradeService:
     async def find_live_job(self) -> JobRow | None:
         """Returns the unfinished job that owns the newest upgrade, or else any unfinished upgrade job.
 
-        The fallback covers a job that has not claimed the upgrade yet, or that needs no upgrade record.
+        The second case occurs if a job has not yet recorded itself as the upgrade's owner, or runs without a recorded
+        upgrade.
         """
         upgrade, other = await self.store.newest(), find_upgrade_job(self._context.meta.view.live_jobs())
         if upgrade is not None and (row := await self._context.live_job(upgrade.job)) is not None:

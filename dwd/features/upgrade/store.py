@@ -1,4 +1,4 @@
-"""Stores the cluster's upgrades, and the progress of each node, as records in the control group.
+"""Stores the cluster's upgrades, and the progress of each node, as records in the control Raft group.
 
     upgrade.run/NUMBER                   an `Upgrade`
     upgrade.node/NUMBER/WAY/NODE         a `NodeUpgrade`; WAY is "forth" for the upgrade, "back" for its rollback
@@ -39,7 +39,7 @@ _PHASE_TEXTS = {
 
 
 class UpgradeStore:
-    """A stateless store. Its coroutines are linearizable, and raise whatever proposals and queries raise."""
+    """A stateless store. Its async methods are linearizable, and pass on errors from Raft reads and writes."""
 
     def __init__(self, meta: RecordBackend, clock: Clock) -> None:
         self._clock = clock
@@ -64,7 +64,7 @@ class UpgradeStore:
         return upgrade
 
     async def list_node_upgrades(self, number: int) -> list[NodeUpgrade]:
-        """Returns the node upgrades of an upgrade, in the order in which they began."""
+        """Returns each node's progress in upgrade `number`, by start time. Rollback entries come last."""
         return _sort_by_start([record.value async for record in self._passages.each(f"{zero_padded_name(number)}/")])
 
     def read_cached_history(self, copy: RecordCopy) -> list[Upgrade]:
@@ -78,7 +78,10 @@ class UpgradeStore:
         )
 
     async def open(self, job: RunningJob, upgrade: Upgrade) -> None:
-        """Adds the upgrade under the next number, unless the job has done so. Raises Conflict while another is open."""
+        """Adds the upgrade under the next number, unless this job has already added it.
+
+        Raises Conflict if another upgrade is unfinished.
+        """
 
         async def attempt() -> None:
             newest = await self.newest()
@@ -121,7 +124,7 @@ class UpgradeStore:
         return await retry_on_conflict(UPGRADES, attempt)
 
     async def note(self, job: RunningJob, number: int, passage: NodeUpgrade) -> None:
-        """Stores a node upgrade, replacing the node's previous one in that direction."""
+        """Stores a node's progress. It replaces that node's previous entry for the same upgrade or rollback."""
         name = f"{zero_padded_name(number)}/{'back' if passage.back else 'forth'}/{passage.node}"
         await self._passages.put(name, passage, event=_build_node_event(number, passage), fence=job.fence)
 

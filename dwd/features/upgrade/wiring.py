@@ -60,7 +60,8 @@ def workers(context: FeatureContext) -> tuple[Worker, ...]:
 async def check_rollback(context: FeatureContext, role: Role) -> None:
     """Checks that `role` may roll back the newest upgrade.
 
-    Rolling back a finalized upgrade loses data, so only roles that may finalize upgrades are allowed to do it.
+    Finalizing an upgrade migrates data to new formats, and reverting that can lose data. Only roles that may finalize
+    upgrades may therefore roll back a finalized one.
     """
     if role not in job_roles(FINALIZE):
         upgrade = await UpgradeStore(context.meta, context.clock).newest()

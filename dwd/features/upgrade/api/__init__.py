@@ -1,1 +1,1 @@
-"""The Upgrades service."""
+"""Implements the gRPC admin services "Upgrades" and "RegionUpgrades"."""

@@ -1,6 +1,7 @@
 """Implements the admin service "Upgrades" on top of `dwd.features.upgrade.service`.
 
-Upgrade status matters most during an outage, so it works even if the control group has no leader.
+Upgrades are recorded in the control Raft group. Their status matters most during an outage. If that group has no
+leader, the status is therefore read from the local replica and marked as stale.
 """
 
 from __future__ import annotations
@@ -96,10 +97,10 @@ class UpgradesServicer(upgrades_pb2_grpc.UpgradesServicer):
 
 
 async def list_migrations(engine: MigrationEngine, active: int) -> pb.ListMigrationsReply:
-    """Lists all migrations and their states. `active` is the cluster's active version.
+    """Lists all migrations and their states. `active` is the data format version that the cluster currently uses.
 
-    Each node records its own offline migrations. For those, the state says only whether the active version allows them
-    to run.
+    Offline migrations are run and recorded by each node separately. Their listed state says only whether `active` is
+    high enough for them to run.
     """
     offline = (
         _encode_migration(migration, State.PENDING if migration.version > active else ON_EACH_NODE)

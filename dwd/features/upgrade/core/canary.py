@@ -26,9 +26,10 @@ REQUESTS_MIN = 20
 SLOWER_SECONDS_MIN = 0.025
 ERRORS_MIN, ERROR_SHARE_MIN = 5, 0.01
 GROWTH_BYTES_MIN = 8 * MIB
-"""The least memory growth that counts as a leak. It must occur in each of the soak period's last three quarters.
+"""The least memory growth that counts as a leak.
 
-A cache that has filled up stops growing, so it does not count.
+The time for which the canary was observed is divided into quarters. Its memory must grow by this much in each of the
+last three. A cache that fills up and then stops growing is therefore not reported.
 """
 EXCESS_BYTES_MIN, EXCESS_SHARE_MIN = 64 * MIB, 0.25
 SAMPLES_MAX = 64
@@ -48,10 +49,13 @@ class Served:
 
 @frozen
 class SoakCursor:
-    """The observations of the canary so far. If the job moves to another node, the soak test resumes from them."""
+    """The saved state of the soak test, which observes the canary for a while before other nodes are upgraded.
+
+    If the upgrade job moves to another node, the test resumes from this state.
+    """
 
     seconds: float = 0.0
-    """How long the canary has been observed, excluding time without a job runner."""
+    """How long the canary has been observed. Time during which no node ran the upgrade job does not count."""
     seen_unix_ms: int = 0
     uptime_seconds: float = 0.0
     looks: int = 0

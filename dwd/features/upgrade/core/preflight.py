@@ -30,7 +30,7 @@ BACKUP_SECONDS_MAX = DAY_SECONDS
 DATA_FREE_BYTES_MIN = GIB
 """The free space that an upgrade requires in a node's data directory.
 
-Raft logs cannot be compacted while a follower is down, and migrations rewrite rows.
+Raft logs grow during an upgrade, because they are not compacted while a follower is down. Migrations also need space.
 """
 NAMED_MAX = 3
 UNINTERRUPTIBLE = frozenset(
@@ -51,9 +51,9 @@ UNINTERRUPTIBLE = frozenset(
         "region.remove",
     }
 )
-"""Job kinds that block an upgrade.
+"""Job kinds that block an upgrade while they run.
 
-Every job survives a restart. But these take nodes down themselves, need all nodes, or handle an emergency.
+They would survive the restarts. But they take nodes down themselves, need all nodes, or handle an emergency.
 """
 
 
@@ -126,9 +126,9 @@ def check_nodes(daemons: Sequence[Daemon]) -> PreflightResult:
 
 
 def check_quorum(picture: SurvivalSnapshot) -> PreflightResult:
-    """Checks that every group keeps quorum with any one node down.
+    """Checks that every Raft group keeps quorum with any one node down.
 
-    A failure can be waived only if the cluster is too small ever to pass.
+    A failure can be waived only if the cluster is so small that it would fail even with all voters healthy.
     """
     analysis = LossAnalysis(picture)
     if stopped := analysis.compute_current_margin().stopped:
@@ -237,7 +237,7 @@ def check_backups(unsaved_seconds: Mapping[str, float | None]) -> PreflightResul
 
 
 def check_error_budget(statuses: Sequence[BudgetStatus]) -> PreflightResult:
-    """Checks that every SLO has error budget left. Drill SLOs are ignored, because an upgrade does not affect them."""
+    """Checks that every SLO has error budget left. SLOs on recovery drills are ignored: no upgrade affects them."""
     relevant = [
         status for status in statuses if status.objective.unit is not Unit.DRILLS and status.state is not State.NO_DATA
     ]
@@ -267,10 +267,11 @@ def list_blocking_checks(findings: Sequence[PreflightResult], waived: Collection
 
 
 def require_no_blockers(findings: Sequence[PreflightResult], waived: Collection[str]) -> tuple[str, ...]:
-    """Requires every check to pass or be waived, and returns warnings for the plan.
+    """Requires every check to pass or be waived, and returns warnings for the upgrade job's plan.
 
-    The warnings are the waived checks and the hints of the passed checks. They contain no measurements, because the
-    plan's hash covers them. Raises SafetyRefused upgrade.blocked, and whatever `check_waivers` raises.
+    The warnings are the waived checks and the hints of the passed checks. They contain no measured values, because
+    those would change the plan's hash between its review and its start. Raises SafetyRefused upgrade.blocked, or
+    InvalidArgument for an invalid waiver.
     """
     check_waivers(waived)
     if blocking := list_blocking_checks(findings, waived):
@@ -302,7 +303,7 @@ class NodeInspection:
 def check_versions(
     target: Release, daemons: Sequence[Daemon], finalized: Series, sites: Sequence[NodeInspection]
 ) -> PreflightResult:
-    """Checks that the running releases can be upgraded to `target`. `finalized` is the active version's series."""
+    """Checks that the nodes can be upgraded to `target`. `finalized` is the series whose data formats are in use."""
     running = {Release.parse(daemon.release) for daemon in daemons if daemon.release}
     earlier = sorted(running - {target})
     if not earlier and finalized.name == _find_previous_series(target, target, sites):

@@ -14,20 +14,20 @@ from dwd.meta.core.control.rows import Liveness, NodeRow
 
 @frozen
 class NodeSnapshot:
-    """One member of the cluster. If its daemon did not answer, only the row is known."""
+    """One node of the cluster. If its daemon did not answer, only `row`, its membership record, is known."""
 
     row: NodeRow
     release: str = ""
     uptime_seconds: float = 0.0
     memory_bytes: int = 0
-    """The memory of the node's largest process. A sum would penalize nodes with more workers."""
+    """The memory of the node's largest process. A sum would make nodes with different worker counts incomparable."""
     child_failure: str = ""
     child_failure_age_seconds: float = 0.0
     leads: frozenset[GroupId] = frozenset()
     applied: Mapping[GroupId, int] = field(default_factory=dict)
-    """The applied index of each healthy replica on the node."""
+    """The applied log index of each healthy Raft replica on the node, by Raft group."""
     faults: tuple[str, ...] = ()
-    """A sentence for each device that should work and does not."""
+    """A description of each storage device that should be in service but is not working."""
 
     @property
     def name(self) -> str:
@@ -39,9 +39,9 @@ class NodeSnapshot:
 
     @property
     def is_down(self) -> bool:
-        """Whether the node is unresponsive and the control group marks it down.
+        """Whether the node did not respond, and its membership record also marks it as down.
 
-        One late response is not enough, because it may just mean that the caller is busy.
+        One missed response is not enough, because the node that sent the request may just be overloaded.
         """
         return not self.is_responding and self.row.liveness is Liveness.DOWN
 
@@ -52,7 +52,7 @@ class NodeSnapshot:
 
 @frozen
 class GroupSnapshot:
-    """A group as its leader reports it. `members` are node names."""
+    """A Raft group as its leader reports it. `members` are node names."""
 
     commit: int
     members: frozenset[str]

@@ -44,7 +44,10 @@ class UpgradeStatus:
 
 
 def find_upgrade_job(live: Sequence[JobRow]) -> JobRow | None:
-    """Returns the newest upgrade job, if any. Several can be live, because a rollback takes over from a rollout."""
+    """Returns the newest unfinished upgrade job, if any.
+
+    There can be several, because a rollback job may start while the job that upgrades the nodes is still running.
+    """
     return max((row for row in live if row.kind in {ROLL, ROLLBACK, FINALIZE}), key=lambda row: row.job, default=None)
 
 
@@ -73,7 +76,10 @@ def upgrade_status(
 
 
 def describe_rollback(upgrade: Upgrade, active: int, migrations: Sequence[Description]) -> str:
-    """Describes what a rollback of the newest upgrade would do at version `active`. Checks no nodes or data."""
+    """Describes what a rollback of the newest upgrade would do, or why it is impossible.
+
+    `active` is the data format version that the cluster currently uses. The function inspects no nodes or data.
+    """
     if upgrade.going_back or upgrade.phase is Phase.ROLLED_BACK:
         return ""
     if skips_a_series(Release.parse(upgrade.source), Release.parse(upgrade.order.target)):

@@ -52,7 +52,10 @@ class _Use:
 
 
 def plan_scan(table: Table, tree: Node, constants: Constants) -> Scan:
-    """Plans the scan of one table, with column and filter pushdown. Raises duckdb.Error as `Constants` does."""
+    """Plans the scan of one table, so that it reads only the columns and rows that the query needs.
+
+    Raises duckdb.Error if a constant expression in the query cannot be evaluated.
+    """
     named = _find_named_buckets(tree, constants) if table.name in {OBJECTS.name, OBJECT_VERSIONS.name} else ()
     selects = (node for node in walk_nodes(tree) if node.get("type") == _SELECT)
     uses = [use for select in selects for use in _find_uses(select) if use.table.get("resolved") == table.name]
@@ -101,7 +104,7 @@ def _build_filter(use: _Use, table: Table, constants: Constants) -> Filter:
 
 
 def _is_distinct(use: _Use) -> bool:
-    """Returns whether the use is a SELECT DISTINCT of plain columns, from this table alone."""
+    """Returns whether the table is the only source of a SELECT DISTINCT that selects only plain columns."""
     select = use.select
     first, *others = select.get("modifiers", ({},))
     classes = {node.get("class") for part in (*select["select_list"], *others) for node in walk_nodes(part)}
