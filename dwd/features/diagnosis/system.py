@@ -1,6 +1,6 @@
 """Reads information about this process and its disks from Linux. Every function blocks.
 
-A sandbox may hide any of these files. Unreadable values are omitted without an error.
+A sandbox may hide files under /proc and /sys. Unreadable values are omitted without an error.
 
 Source: proc(5) and sysfs(5).
 """

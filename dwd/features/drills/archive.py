@@ -1,4 +1,4 @@
-"""Stores drill reports and their signing key in the control group."""
+"""Stores the reports of disaster recovery drills, and the key that signs them, in the control Raft group."""
 
 from __future__ import annotations
 
@@ -47,7 +47,11 @@ class Archive:
         await self._drafts.put(_RECORD_NAME, report, fence=job.fence)
 
     async def save_report(self, job: RunningJob, report: Report) -> None:
-        """Stores a report with the trend of comparable drills, and drops the oldest reports."""
+        """Stores a report, and drops the oldest reports.
+
+        It adds a trend to the report: the results of recent drills with the same scenario, repository and `live`
+        setting.
+        """
         await self.ensure_signing_key()
         earlier = [record async for record in self._reports.each(f"{report.scenario}/")]
         await self._reports.trim(REPORTS_KEPT - 1, prefix=f"{report.scenario}/", fence=job.fence)

@@ -1,7 +1,8 @@
 """Continuously writes small numbered test objects, called canaries, so that drills can measure data loss.
 
-The control group records when each write was acknowledged. A drill compares the restored canaries with these records.
-The records are not taken from the backup, so they are independent of the restore under test.
+The control Raft group records when each write was acknowledged. A disaster recovery drill restores a backup, and
+compares the restored canaries with these records. The records are not taken from the backup, so they are independent of
+the restore under test.
 
 Invariant: canary n + 1 is sent only after the acknowledgment of canary n is recorded, so at most one write is ever
 unrecorded.
@@ -72,7 +73,7 @@ class Canaries:
 
     @cached_property
     def _objects(self) -> ObjectService:
-        """An object service without content screening, so that no data rule can block a canary."""
+        """An object service that skips the compliance checks on content, so that they cannot reject a canary."""
         return ObjectService(replace(self._dr.objects, screen=None))
 
     def key(self, slot: int) -> str:

@@ -1,4 +1,4 @@
-"""Defines the interface of a scenario, and the state of a running drill."""
+"""Defines the interface of a disaster recovery drill's scenario, and the state of a running drill."""
 
 from __future__ import annotations
 
@@ -38,9 +38,9 @@ class Scenario(Protocol):
         ...
 
     async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
-        """Runs the drill once, and may be canceled at any point.
+        """Runs the drill once, and may be canceled at any point. Any error fails the drill.
 
-        Any error fails the drill. `scratch` is not started yet.
+        `scratch` is a temporary cluster for the drill, and is not started yet.
         """
         ...
 

@@ -40,7 +40,7 @@ Rights are truncated to this length and to RIGHTS_MAX per account, so that a pag
 
 
 class Holders:
-    """Lists and revokes the access of accounts. It is stateless, and raises the errors of control group calls.
+    """Lists and revokes the access of accounts. It is stateless, and raises the errors of the control Raft group.
 
     `scope_of` takes an operator's name and key, and returns the buckets to which that operator is restricted.
     """
@@ -51,7 +51,7 @@ class Holders:
         self._meta, self._clock, self._access, self._scope_of = meta, clock, access, scope_of
 
     async def list_accounts(self) -> list[Entry]:
-        """Returns the operators, users, roles and tokens that are in force, with their rights."""
+        """Returns the operators, users, roles and tokens that are enabled and not expired, with their rights."""
         now_ms = self._clock.unix_ms()
         operators = (await self._meta.read(ListOperators(), deadline=self._deadline())).operators
         entries = [

@@ -1,4 +1,4 @@
-"""Stores incidents in the control group, and builds their timelines from the cluster's event history.
+"""Stores incidents in the control Raft group, and builds their timelines from the cluster's event history.
 
 It uses these records, where N is the incident's number:
 
@@ -195,7 +195,10 @@ class Incidents:
         await self._meta.control(SetRecords(records=tuple(records), events=(event,)), deadline=self._deadline())
 
     async def _add_events(self, incident: Incident, timeline: Timeline) -> Timeline:
-        """Adds the events about the timeline's subjects, then all warnings since shortly before the incident."""
+        """Returns the timeline with the relevant cluster events added, starting LEAD_MS before the incident.
+
+        It first adds the events about the alerts and resources in `timeline.about`, and then all warnings.
+        """
         since = ListEvents(since_unix_ms=max(1, incident.began_unix_ms - LEAD_MS), limit=rules.EVENTS_MAX + 1)
         queries = [replace(since, about=(subject,)) for subject in timeline.about]
         for query in (*queries, replace(since, severity=Severity.WARNING)):

@@ -1,4 +1,4 @@
-"""Reads the catalogues of controls, which are files of this package."""
+"""Loads each compliance framework's catalog of controls from the YAML files in this package."""
 
 from __future__ import annotations
 

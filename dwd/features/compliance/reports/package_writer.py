@@ -1,4 +1,4 @@
-"""Streams an evidence package without buffering whole members.
+"""Streams a signed zip file of compliance evidence, without buffering any whole file that it contains.
 
 `dwd.base.formats.evidence_packages` describes the format.
 """
@@ -38,7 +38,7 @@ class Member:
     name: str
     content: Callable[[], AsyncGenerator[bytes, None]]
     samples: tuple[Sample, ...] = ()
-    """The samples that a report shows for this file."""
+    """One-line examples of the evidence in this file, which a compliance report shows."""
 
 
 async def stream_zip_package(

@@ -1,12 +1,12 @@
-"""Stores access reviews in the control group, and revokes the access that nobody confirms (attests) in time.
+"""Stores access reviews in the control Raft group, and revokes the access that nobody confirms (attests) in time.
 
 It also provides the compliance check access.review. It uses these records, where N is the review's number:
 
     review.head/N              the review; one page of a record listing holds all reviews
     review.page/N/DRAFT/K      a page of the review's entries
 
-DRAFT is a random ID of one attempt to open the review. The pages are written first, and then the head, which contains
-that ID. Pages of a failed attempt are therefore ignored.
+DRAFT is a random ID of one attempt to open the review. The pages are written first, and then the head record, which
+contains that ID. Pages of a failed attempt are therefore ignored.
 
 Invariants: one review is open at a time. An entry is marked as expiring before its access is revoked, so confirming and
 revoking the same access never both succeed.
@@ -126,9 +126,9 @@ class Reviews:
         return review
 
     async def attest(self, holders: frozenset[str], *, note: str, by: str) -> tuple[Review, list[Entry]]:
-        """Confirms that `holders` may keep their access. An empty set means all undecided holders.
+        """Confirms that the accounts in `holders` may keep their access. An empty set means all undecided accounts.
 
-        Returns the review and the entries of these holders. Raises NotFound, Conflict, InvalidArgument.
+        Returns the review and the entries of these accounts. Raises NotFound, Conflict, InvalidArgument.
         """
         note = sanitize_line(note, "the note", NOTE_CHARACTERS_MAX)
         head = await self._find_open_head()
@@ -158,7 +158,10 @@ class Reviews:
         return await self._settle(head, pages, holders)
 
     async def cancel(self, *, by: str) -> Review:
-        """Cancels the open review, so nothing more expires. It does not count as completed. Raises NotFound."""
+        """Cancels the open review, so that it revokes no more access. Raises NotFound.
+
+        A canceled review does not count as completed.
+        """
         return await self._end_review(await self._find_open_head(), Stage.CANCELLED, by=by)
 
     async def expire_overdue(self) -> None:

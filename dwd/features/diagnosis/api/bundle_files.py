@@ -32,7 +32,7 @@ MACHINE = "machine.json"
 PIECE_SECONDS = LOOK_SECONDS + 2.0
 PIECE_BYTES_MAX = 2 * MIB
 CALLED_MAX = 16
-"""The number of peers that a node probes. Probing every pair would cost too much in a larger cluster."""
+"""The most peers that a node pings. Pinging every pair of nodes would cost too much in a large cluster."""
 TASKS_MAX = 5_000
 
 

@@ -18,7 +18,10 @@ from dwd.pb.admin.v1 import diagnosis_pb2_grpc
 from dwd.runtime.concurrency import for_each_concurrent, map_concurrent
 
 TESTED_MAX = 16
-"""The most peers that a node tests, since testing all pairs costs too much. Fallback routes are always reported."""
+"""The most peers that a node tests, because testing all pairs of nodes costs too much.
+
+A peer that the node reaches only by a fallback route is reported even if it is not among those tested.
+"""
 ASK_SECONDS = 3 * TEST_SECONDS + PEER_SECONDS
 ASKED_AT_ONCE = 32
 if TYPE_CHECKING:
@@ -26,7 +29,10 @@ if TYPE_CHECKING:
 
 
 async def collect_links(context: FeatureContext) -> pb.ShowLinksReply:
-    """Collects the link tests of all nodes. Raises Unavailable without a local copy of the control group."""
+    """Collects the results of each node's connection tests.
+
+    Raises Unavailable if this node has no copy of the cluster topology.
+    """
     by_node: dict[str, pb.NodeLinks] = {}
 
     async def fetch_links(row: NodeRow) -> None:
@@ -46,7 +52,7 @@ async def collect_links(context: FeatureContext) -> pb.ShowLinksReply:
 
 
 async def probe_local_links(context: FeatureContext) -> pb.NodeLinks:
-    """Tests the routes of this node."""
+    """Tests whether and by which route this node reaches its peers."""
     peers = {row.node for row in choose_peers_to_probe(context, TESTED_MAX)}
 
     async def test_link(peer: NodeId) -> pb.NodeLink:

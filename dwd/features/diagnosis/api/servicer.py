@@ -88,7 +88,8 @@ class DiagnosisServicer(diagnosis_pb2_grpc.DiagnosisServicer):
     def _node(self, name: str) -> NodeId:
         """Returns the ID of the named node. Raises NotFound.
 
-        An empty name or this node's own ID is resolved even without a local copy of the control group.
+        An empty name means this node. An empty name and this node's own ID work even if the node has no copy of the
+        cluster topology.
         """
         if name in {"", hex_id(self._context.node)}:
             return self._context.node
@@ -96,7 +97,7 @@ class DiagnosisServicer(diagnosis_pb2_grpc.DiagnosisServicer):
 
 
 async def gather_overview(context: FeatureContext) -> pb.Overview:
-    """Gathers the data for `dwctl top`. Raises Unavailable without a local copy of the control group."""
+    """Gathers the data for `dwctl top`. Raises Unavailable if this node has no copy of the cluster topology."""
     nodes = context.meta.view.topology().nodes
     status, heal, traffic, shards, (history, _) = await asyncio.gather(
         cluster_status(context),
@@ -159,9 +160,9 @@ def _get_label(key: metrics.Key, name: str) -> str:
 
 
 async def run_checks(context: FeatureContext, skip: frozenset[str]) -> pb.RunChecksReply:
-    """Gathers facts from all sources concurrently, each with a timeout, and returns the results of the checks.
+    """Gathers facts from all sources concurrently, each with a timeout, and runs the checks of `dwctl doctor`.
 
-    Raises InvalidArgument for an unknown check, or Unavailable if this node has no control group replica.
+    Raises InvalidArgument for an unknown check, or Unavailable if this node has no copy of the cluster topology.
     """
     added = await DOCTOR_CHECKS.in_use(context)
     checks = all_checks(added)

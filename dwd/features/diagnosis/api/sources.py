@@ -218,7 +218,10 @@ async def read_worker_facts(context: FeatureContext) -> Addition:
 
 
 async def control(context: FeatureContext) -> Addition:
-    """Reads facts from this node's copy of the control group, which works without a quorum."""
+    """Reads facts about buckets, jobs, a pending data layout and regions.
+
+    They come from this node's replica of the control Raft group, so this works without a quorum.
+    """
     view = context.meta.view
     domains, tier, topology = profiles.get_failure_domains(context), profiles.tier(context), view.topology()
     buckets: list[Bucket] = []

@@ -1,4 +1,4 @@
-"""Defines the facts that the checks examine. Nodes are identified by name, and times are Unix milliseconds."""
+"""Defines the facts that `dwctl doctor` examines. Nodes are identified by name, and times are Unix milliseconds."""
 
 from __future__ import annotations
 
@@ -77,12 +77,12 @@ class Bucket:
     profile: str
     survives_devices: int
     shortfall: str = ""
-    """Explains why the cluster cannot fully provide the bucket's redundancy profile. It is empty if the cluster can."""
+    """Why the cluster cannot give the bucket the configured replication or erasure coding, or "" if it can."""
 
 
 @frozen
 class MissedGoal:
-    """A bucket's survival goal that is not met or is at risk."""
+    """A bucket's survival goal (the failures that it must tolerate) that is not met or is at risk."""
 
     bucket: str
     goal: str
@@ -136,7 +136,7 @@ class Facts:
     objects: int = 0
     underprotected_blocks: int = 0
     unconverted_buckets: tuple[str, ...] = ()
-    """Buckets that store single copies, although their profile has redundancy."""
+    """Buckets in which some blocks have only one copy, although the bucket is configured for redundancy."""
     machines: tuple[Machine, ...] = ()
     closed_ports: tuple[ClosedPort, ...] = ()
     devices: tuple[Device, ...] = ()
@@ -151,9 +151,9 @@ class Facts:
     """
     jobs: tuple[Job, ...] = ()
     staged_layout_ms: int = 0
-    """When the layout that awaits an operator was staged, or 0 if there is none."""
+    """When a new data placement layout was prepared that an operator has yet to apply, or 0 if there is none."""
     of_features: Mapping[str, Any] = field(default_factory=dict)
     """The facts that other features gathered, by source name. A source that failed has no entry."""
     regions: tuple[str, ...] = ()
-    """The names of all regions in the federation, including witnesses."""
+    """The names of all federated regions, including witness regions, which vote but store no data."""
     missing: Mapping[str, str] = field(default_factory=dict)

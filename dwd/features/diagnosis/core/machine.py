@@ -20,7 +20,7 @@ class Disk:
 
     path: str
     holds_log: bool = False
-    """Whether this is the node's data directory, as opposed to a device."""
+    """Whether this is the node's data directory, which holds the Raft log, and not a device for object data."""
     name: str = ""
     """The name of the whole disk, such as "sda", or else the file system's device number."""
     file_system: str = ""
@@ -46,7 +46,7 @@ class Process:
     resident: int
     swapped: int
     cores: float
-    """The cores that the daemon may run on, or the quota of a cgroup where that is lower."""
+    """The number of cores that the daemon may run on, or its cgroup's CPU quota if that is lower."""
     boot: str = ""
     """The boot ID, which is equal for processes that share a kernel."""
     system: str = ""

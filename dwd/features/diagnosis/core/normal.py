@@ -40,7 +40,10 @@ class Measure:
 
 @frozen
 class Figure:
-    """A benchmark result for a directory, peer or profile. For times, `value` is the median, `worst` the maximum."""
+    """A benchmark result. `target` names the directory, peer or erasure-coding profile that was measured.
+
+    For times, `value` is the median and `worst` is the maximum.
+    """
 
     measure: Measure
     target: str

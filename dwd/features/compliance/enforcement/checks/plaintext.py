@@ -1,7 +1,7 @@
-"""Searches all versions in a scope's buckets for one that is not encrypted, a bounded step at a time.
+"""Searches a bucket, or all buckets, for an object version that is not encrypted, in steps of bounded size.
 
-Turning encryption on leaves older objects as they are, so the setting of a bucket proves nothing about them. The
-search keeps its position in the control group, and any node can take the next step.
+Turning encryption on leaves older objects as they are, so the setting of a bucket proves nothing about them. The search
+keeps its position in the control Raft group, and any node can take the next step.
 """
 
 from __future__ import annotations

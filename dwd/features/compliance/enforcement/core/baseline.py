@@ -38,9 +38,10 @@ def make_baseline(rows: Iterable[SettingRow], version: int) -> Baseline:
 def advance_baseline(
     baseline: Baseline, history: SettingsHistory, is_orphan: Callable[[str, Stamp], bool]
 ) -> Baseline | None:
-    """Applies the history to the baseline. Returns None if the history is incomplete.
+    """Replays the later changes of the history on the baseline. Returns None if the history is incomplete.
 
-    Deleting a node or bucket removes its overrides without a history entry, so `is_orphan` identifies those.
+    Deleting a node or bucket removes its own settings without a history entry. `is_orphan` identifies such settings,
+    and they are left out of the result.
     """
     later = [row for row in reversed(history.changes) if row.version > baseline.version]
     if len({row.version for row in later}) != history.version - baseline.version:

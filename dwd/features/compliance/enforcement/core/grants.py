@@ -94,7 +94,7 @@ class Grant:
 
     @property
     def name(self) -> str:
-        """The name of its record."""
+        """The name of the record in which the grant is stored."""
         return f"{self.bucket}/{self.person}/{self.id}"
 
     def is_over(self, now_ms: int) -> bool:
@@ -108,13 +108,13 @@ class Grant:
         return "unreviewed" if self.purpose is Purpose.EMERGENCY else "ended"
 
     def covers(self, effect: Effect, key: str) -> bool:
-        """Returns whether the grant allows the effect on the key, or on a listing's prefix."""
+        """Returns whether the grant allows this kind of access to `key`. For a listing, `key` is the prefix."""
         return effect in EFFECTS[self.role] and key.startswith(self.prefix)
 
 
 @dataclass(slots=True)
 class Need:
-    """What a person wants to do. `purpose` is empty where none was stated."""
+    """The access that a person requests. `purpose` is empty if the request states none."""
 
     person: str
     bucket: str
@@ -126,7 +126,7 @@ class Need:
 def choose_grant(need: Need, grants: Sequence[Grant], emergencies: Callable[[], Sequence[Grant]]) -> Grant:
     """Returns the active grant that authorizes the request. Raises PermissionDenied.
 
-    Emergency access is used only where no ordinary grant will do.
+    Emergency access is used only if no ordinary grant fits the request.
     """
     covering = [grant for grant in grants if grant.covers(need.effect, need.key)]
     fitting = [grant for grant in covering if grant.purpose == need.purpose] if need.purpose else covering

@@ -55,9 +55,10 @@ class Mark:
 
 @frozen
 class Entry:
-    """The states of a scope's checks from `at_ms` on.
+    """A history entry: the states of a framework's checks on one bucket or the cluster, from `at_ms` on.
 
-    Empty `marks` mean that no assessment ran (if `gap` is set), or else that the framework was disabled.
+    `marks` holds the state of each check. It is empty if no assessment ran, and then `gap` is set. It is also empty if
+    the framework was disabled.
     """
 
     at_ms: int
@@ -101,7 +102,7 @@ def not_assessed_status(check: CheckId, scope: Scope, why: str, since_ms: int = 
 
 
 def build_history_entries(old: ScopeStatus | None, new: ScopeStatus | None, now_ms: int) -> list[Entry]:
-    """Returns the history entries for a change of status. None means "not enabled"."""
+    """Returns the history entries for a change of status. A status of None means that the framework is disabled."""
     gained = [Entry(at_ms=old.looked_ms + 1, gap=True)] if old is not None and old.is_stale(now_ms) else []
     if gained or old is None or new is None or old.marks() != new.marks():
         # The clock of a new leader may be behind, and the order of entries must hold all the same.

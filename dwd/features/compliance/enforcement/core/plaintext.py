@@ -9,9 +9,10 @@ from dwd.base.frozen import frozen
 
 @frozen
 class Search:
-    """The state of a search for unencrypted objects. Row counts include delete markers.
+    """The state of a search for unencrypted objects.
 
-    The `clean_*` fields describe the last search that finished without finding any.
+    `rows` counts the object versions and delete markers that were scanned. The `clean_*` fields describe the last
+    search that finished and found no unencrypted object.
     """
 
     began_ms: int = 0

@@ -41,7 +41,7 @@ class Switches:
         return self._buckets.get(bucket, self.cluster)
 
     def scopes_requiring(self, check: CheckId) -> Iterable[Scope]:
-        """Yields the scopes whose frameworks ask for a check."""
+        """Yields the enabled scopes whose framework requires the check."""
         return (scope for scope in self.scopes if check in checks_of(scope.framework))
 
 

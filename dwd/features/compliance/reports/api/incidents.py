@@ -92,7 +92,7 @@ def _to_message(incident: Incident) -> pb.IncidentInfo:
 def _list_subjects(alerts: Sequence[Alert]) -> tuple[str, ...]:
     """Returns the subject names that the event history uses for the alerts and their resources.
 
-    For a pending alert, only the names of its resources are returned.
+    A pending alert has no name yet, so only the names of its resources are returned.
     """
     alert_subjects = (subjects.alert(alert.name) for alert in alerts if alert.name)
     return (*alert_subjects, *(subject for alert in alerts for subject in subjects_of(alert)))

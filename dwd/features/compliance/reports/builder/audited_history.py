@@ -1,4 +1,4 @@
-"""Reads the history of checks for a report, and corrects it with the audit log."""
+"""Reads the stored history of compliance checks for a report, and corrects it where the audit log disagrees."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _UNCONFIRMED_CAVEAT = (
     "The cause can be a crash, a quorum recovery or a database edit."
 )
 _Changes = defaultdict[tuple[str, str], list[Change]]
-"""Maps a scope's record folder and a check ID to the audit events about that check, newest first."""
+"""Maps (`scope_record_prefix`, check ID) to the audit events about that check, newest first."""
 
 
 @frozen
@@ -52,7 +52,8 @@ class AuditedHistory:
 async def read_audited_history(context: FeatureContext, scope: Scope, period: Period) -> AuditedHistory:
     """Returns the stored history of checks, corrected with the audit log.
 
-    Raises the errors of a call to the control group. An unreadable audit log only causes a caveat.
+    Raises the errors of a call to the control Raft group. If the audit log is unreadable, the result says so in
+    `caveat`, and no error is raised.
     """
     log, store = retention_context(context).history, CheckStore(meta=context.meta, clock=context.clock)
     now_ms, changes = context.clock.unix_ms(), _Changes(list)

@@ -40,7 +40,7 @@ SEARCH_SECONDS = 5.0
 
 
 async def assess_controls(context: FeatureContext, scope: Scope) -> Assessment:
-    """Returns the current status of the controls."""
+    """Returns the current status of the framework's controls, which are its individual requirements."""
     store = CheckStore(meta=context.meta, clock=context.clock)
     enabled = [status.scope.bucket for status in await store.statuses(f"{scope.framework}/")]
     catalogues = await asyncio.to_thread(load_control_library)
@@ -88,9 +88,9 @@ def _describe_scope(scope: Scope, enabled: Sequence[str]) -> str:
 
 
 async def _list_late_scopes(store: CheckStore, scope: Scope, period: Period) -> list[str]:
-    """Lists the scopes where the framework was enabled after the period began.
+    """Lists the buckets, or the cluster, for which the framework was enabled only after the period began.
 
-    A report combines the states of all scopes, which would hide the late start.
+    A report combines the states of all buckets, so it would otherwise hide that some were covered only partly.
     """
     scopes = [status.scope for status in await store.statuses(f"{scope.framework}/")]
     since = {

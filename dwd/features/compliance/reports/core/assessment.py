@@ -33,7 +33,8 @@ from dwd.features.compliance.reports.core.report import (
 LISTED_MAX = 100
 """The most gaps that a report lists, and also the most exceptions that it lists for each check.
 
-An evidence package contains all gaps and exceptions.
+A gap is a period without a recorded result. An exception is a period in which a check was violated or could not be
+assessed. An evidence package contains all gaps and exceptions.
 """
 YOURS = Status(state=State.NOT_ASSESSED, why="yours")
 _RANK = list(State).index
@@ -179,8 +180,8 @@ def period_result(spans: Sequence[StatePeriod], period: Period) -> PeriodResult:
 def list_lapses(spans: Sequence[StatePeriod]) -> tuple[tuple[Lapse, ...], int]:
     """Returns the periods in which a check was violated or not assessed, oldest first, and the number omitted.
 
-    If there are too many to list, violations are omitted last. Gaps are excluded, because a report lists them once for
-    all checks.
+    If there are more than LISTED_MAX, violations take priority. Gaps, which have no recorded result, are excluded
+    because a report lists them once for all checks.
     """
     lapsed = [span for span in spans if span.state in _LAPSED and not span.gap]
     listed = sorted(lapsed, key=lambda span: (_RANK(span.state), span.from_ms))[-LISTED_MAX:]

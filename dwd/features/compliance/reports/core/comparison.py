@@ -80,7 +80,8 @@ def _sort_and_prune(changes: Iterable[Change]) -> list[Change]:
 def _proves_violation(change: Change, following: Change, spans: Sequence[StatePeriod]) -> bool:
     """Returns whether the audit log proves that the check was violated between two events.
 
-    If the event that ended a violation was lost, the violation only seems to continue. That does not count as proof.
+    The event that ended a violation may have been lost, so that the log only seems to show a continuing violation. Such
+    a case does not count as proof.
     """
     if change.after != State.VIOLATED or not spans:
         return False

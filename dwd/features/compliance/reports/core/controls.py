@@ -15,7 +15,7 @@ class Control:
 
     paragraph: str
     also: tuple[str, ...] = ()
-    """The control's numbers in the catalog's alternative numbering."""
+    """The control's numbers in the framework's other numbering scheme, which `Catalogue.other_numbering` names."""
     group: str
     kind: str = ""
     """The paragraph's category in HIPAA: "standard", "required" or "addressable"."""

@@ -1,7 +1,8 @@
 """Lays out a report in the format that is customary for its compliance framework.
 
-HIPAA is a list of safeguards, PCI-DSS follows the attestation of compliance (AoC), SOC 2 a report of Type II, and
-ISO 27001 the statement of applicability (SoA). All of them end with the same appendices.
+A HIPAA report is a list of safeguards. A PCI-DSS report follows the attestation of compliance (AoC). A SOC 2 report
+follows the Type II format, and an ISO 27001 report follows the statement of applicability (SoA). All of them end with
+the same appendices.
 """
 
 from __future__ import annotations

@@ -20,7 +20,10 @@ TEXT_CHARACTERS_MAX = 500
 NOTES_MAX = 50
 EVENTS_MAX = 100
 SUBJECTS_MAX = 32
-"""The most subjects of one incident. With the limits above, it ensures that a timeline fits in one record."""
+"""The most subjects (alerts and resources) that one incident may concern.
+
+Together with the limits above, it ensures that a timeline fits in one stored record.
+"""
 
 
 @frozen

@@ -61,7 +61,8 @@ class PeriodResult:
 class CheckResult:
     """The result of one check. `proof` describes the action that was rejected in its last self-test.
 
-    `course`, the result over a period, and `exceptions` are set only in reports.
+    `course` is the result over the report's period. `exceptions` lists the times in which the check was violated or not
+    assessed. Both are set only in reports.
     """
 
     check: CheckId
@@ -85,7 +86,7 @@ class ControlResult:
 
 @frozen
 class Sample:
-    """One example of evidence. An entry with time 0 is a remark about the samples instead."""
+    """One example of evidence. If `unix_ms` is 0, `text` is instead a remark, such as that the search timed out."""
 
     unix_ms: int
     text: str

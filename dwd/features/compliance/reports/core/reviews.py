@@ -11,7 +11,7 @@ from dwd.base.units import format_time
 from dwd.features.compliance.enforcement.core.catalogue import violation
 
 EVERYONE = "everyone"
-"""The holder name for access that buckets grant to the public or to all users."""
+"""The `Entry.holder` value for access that buckets grant to the public or to all users."""
 
 
 class Decision(StrEnum):
@@ -77,7 +77,8 @@ def reason_to_spare(entry: Entry, staying: Iterable[Entry]) -> str:
     """Returns why the access must not be revoked, or "" if it may be.
 
     `staying` lists the accounts that keep their access. An admin is revoked only if another admin of the same kind
-    stays. Otherwise all those admins keep their access, because choosing one automatically could keep the wrong admin.
+    (operator or user) stays. If none would stay, all admins of that kind keep their access, because an automatic choice
+    could keep the wrong admin.
     """
     if entry.holder == EVERYONE:
         return "it can only be removed by changing the bucket policy or ACL"

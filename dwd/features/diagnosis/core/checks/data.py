@@ -11,7 +11,7 @@ from dwd.features.diagnosis.core.facts import Facts, Source
 VAULT_WORKER = "keys.vault"
 REPAIRING = frozenset({"blocks.repair", "blocks.walk"})
 FORGOTTEN_MS = 3_600_000
-"""How long a job or layout may wait for an operator before it is reported as probably forgotten."""
+"""How long a job, or a new data placement layout, may wait before it is reported as probably forgotten."""
 
 
 @check(

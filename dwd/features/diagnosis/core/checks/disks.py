@@ -16,7 +16,7 @@ SYNC_SECONDS_MAX = 0.05
 FULL_WARNING = 0.85
 """The used share of a disk at which the check warns.
 
-With the default reserve, a device that is this full accepts no more writes.
+With the default amount of reserved free space, a device that is this full accepts no more writes.
 """
 VOLATILE = frozenset({"tmpfs", "ramfs"})
 REMOTE = ("nfs", "cifs", "smb", "9p", "ceph", "fuse")
@@ -167,7 +167,7 @@ def scrub_late(facts: Facts) -> Iterator[DoctorFinding]:
 
 
 def _list_distinct_disks(facts: Facts) -> Iterator[tuple[str, Disk]]:
-    """Yields each disk of each node once, however many directories lie on it."""
+    """Yields each disk of each node once, even if it holds several of the node's directories."""
     for machine in facts.machines:
         seen = set()
         for disk in machine.disks:
