@@ -66,7 +66,7 @@ class Hold:
     fence: Fence | None = None
 
     async def send(self, command: HistoryCommand, shards: Iterable[GroupId] | None = None) -> dict[GroupId, Stamp]:
-        """Repeats a command on each shard until it completes, and returns each shard's final stamp."""
+        """Repeats a command on each shard until it completes, and returns each shard's final commit timestamp."""
         stamps = {}
 
         async def send_to_shard(shard: GroupId) -> None:

@@ -186,7 +186,7 @@ async def read_cursor_hold(dr: DrContext, track: PolicyCursor) -> tuple[Hold, di
 
 
 def shards_of(dr: DrContext, scope: Scope) -> tuple[GroupId, ...]:
-    """Returns the shards that may have versions of a scope. Raises Unavailable while this node knows of none."""
+    """Returns the shards that may hold objects in the scope. Raises Unavailable if this node knows no shards."""
     _ = dr.meta.view.shard_ranges()
     return dr.meta.holders(scope.bucket) if scope.bucket else dr.meta.shards()
 

@@ -68,7 +68,11 @@ BASES_MAX = 3
 
 
 class RunKind:
-    """The backup job. Its arguments are `policy`, `full` ("true" forces a base) and `automatic` (see `Manifest`)."""
+    """The backup job.
+
+    Its argument `policy` names the backup policy. `full=true` forces a base backup. `automatic=true` marks a backup
+    that neither a schedule nor an operator asked for.
+    """
 
     name = RUN_KIND
 
@@ -142,7 +146,10 @@ class RunKind:
             cursor = await self._start_base(job, policy, cursor)
 
     async def _handle_blocked_target(self, job: RunningJob, error: DwError) -> None:
-        """Records the alarm. If the target is full, also releases the repository lock and starts one prune."""
+        """Records an alarm that the repository's storage (the target) is full or not mounted.
+
+        If it is full, also releases the repository lock and starts one prune to free space.
+        """
         dr, name = self._dr, job.arguments["policy"]
         repo = (await require_policy(dr, name)).repo
         track = await self._cursors.update(
@@ -191,7 +198,10 @@ class RunKind:
         )
 
     def _of_strong_buckets(self, bucket: str) -> str:
-        """Returns a warning about strong buckets, whose writes may commit without reaching this region."""
+        """Returns a warning that names the strongly consistent buckets in the backup, or an empty string.
+
+        A write to such a bucket can commit in other regions before it reaches this one, so the backup may lack it.
+        """
         view = self._dr.meta.view
         if view.federation() is None:
             return ""
@@ -256,7 +266,7 @@ class RunKind:
         )
 
     async def _take(self, job: RunningJob, policy: Policy, writer: Writer, cursor: Cursor) -> None:
-        """Builds the backup's tree, writes its manifest, and updates the policy's cursor."""
+        """Builds the backup's list of object versions, writes its manifest, and saves the policy's progress."""
         dr, name = self._dr, job.arguments["policy"]
         pace = Pace(dr, bytes_per_second=policy.bytes_per_second, gives_way=not policy.urgent)
         builder = TreeBuilder(dr, job, writer, pace, cursor)
@@ -316,10 +326,10 @@ class RunKind:
         _log.info("backup completed", policy=name, backup=manifest.id, versions=manifest.versions)
 
     async def _stop_old_archive(self, job: RunningJob, policy: Policy, cursor: Cursor) -> None:
-        """Flushes the old archive up to the backup's timestamp, and stops it before a manifest names a new archive.
+        """Brings the policy's old archive of continuous changes up to the backup's timestamp, and then stops it.
 
-        Readers follow the newest manifest. If the job ended right after writing it, nobody would find later uploads to
-        the old archive.
+        This must happen before the new manifest, which names a new archive, is written. Readers follow only the newest
+        manifest, so they would never find changes that went to the old archive afterward.
         """
         name = job.arguments["policy"]
         record = await self._cursors.find(name)
@@ -347,7 +357,7 @@ async def _find_loss(repository: Repository, manifest: values.Manifest, job: Job
 
 
 async def _read_last_manifest(repository: Repository, track: PolicyCursor) -> values.Manifest | None:
-    """Returns the policy's last manifest, if the repository has it as it was written."""
+    """Returns the policy's last manifest, or None if it is missing from the repository or has changed."""
     if track.last is None:
         return None
     try:

@@ -1,6 +1,7 @@
-"""Tracks the control state, such as buckets and users, that a backup covers.
+"""Tracks the cluster-wide metadata that a backup covers, such as buckets and users.
 
-Deleted buckets are remembered for as long as their encryption keys are needed to back up their changes.
+This is called the control state, because the control Raft group stores it. Deleted buckets are remembered for as long
+as their encryption keys are needed to back up their changes.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Reports how well each policy protects its scope. It queries the control group and the shards, never a target."""
+"""Reports the status of each backup policy: how much a restore would lose, and any alarms.
+
+It queries only the control Raft group and the metadata shards, never a repository's storage (the target).
+"""
 
 from __future__ import annotations
 
@@ -134,7 +137,7 @@ def _find_alarms(status: Status, now_unix_ms: int) -> Iterator[str]:
 class BackupWatch:
     """A worker that updates the backup gauges, on the control group's leader.
 
-    It also records when the control state first differs from its backup.
+    It also records when the control state, such as buckets and users, first differs from its backup.
     """
 
     name = "backup.watch"

@@ -27,9 +27,10 @@ from dwd.runtime.worker import Progress
 
 
 class HoldSweeper:
-    """A worker that releases unused changelog holds, on the control group's leader.
+    """A worker that releases unused changelog holds, on the leader of the control Raft group.
 
-    It deletes a removed policy's cursor only after releasing the policy's holds, so a crash leaks no hold.
+    A removed policy leaves a progress record (its cursor), which keeps this worker running. The record is deleted only
+    after the policy's holds are released, so a crash cannot leave a hold behind.
     """
 
     name = "backup.holds"
@@ -68,7 +69,8 @@ class HoldSweeper:
     async def _choose_command(self, shard: GroupId, row: HoldRow) -> ReleaseHold | SetHold | None:
         """Returns the command that releases or resizes the hold, if one is needed.
 
-        The job is read before the cursor, because a job records its hold in the cursor before it ends.
+        The job that set the hold must be read before the policy's cursor. A job records its hold in the cursor before
+        it ends. In the opposite order, the job could do both between the two reads, and its hold would look unused.
         """
         name, made_by = parse_hold_name(row.hold)
         job = (await self._dr.meta.read(GetJob(job=made_by), deadline=self._dr.deadline())).job

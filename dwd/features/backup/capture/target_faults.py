@@ -1,4 +1,4 @@
-"""Detects a full or unmounted backup target, and prunes a full one."""
+"""Detects that a backup repository's storage (the target) is full or not mounted, and prunes a full repository."""
 
 from __future__ import annotations
 

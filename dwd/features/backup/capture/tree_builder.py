@@ -1,9 +1,11 @@
 """Builds a backup's tree, which lists every object version in the backup.
 
-The tree starts from a scan or from the last backup. Changes are then applied up to the backup's timestamp, called the
-cut.
+The tree starts from a scan of the metadata shards, or from the previous backup. Changes are then applied up to the
+backup's timestamp, called the cut. The scan is not atomic, but the result is consistent: the shards' changelogs hold
+every change made during the scan.
 
-The scan is not atomic. Every change made during the scan is in the changelog, which is applied on top of it.
+The repository stores each block's data as a blob, and groups blobs into files called packs. A stream is a set of shards
+whose changes are read together. The archive holds the changes that continuous backup has already copied.
 """
 
 from __future__ import annotations
@@ -57,12 +59,12 @@ class Cursor:
     source: Source
     hold: str
     since: Stamp
-    """The changes after this stamp have to be applied."""
+    """The changes after this timestamp have to be applied."""
     started_unix_ms: int
     previous: str = ""
-    """The path of the manifest that the run builds on; empty for a base."""
+    """The path of the manifest that this backup builds on. It is empty for a full backup."""
     archive: int = 0
-    """The archive that continues through this backup, if any."""
+    """The number of the existing archive that continues after this backup, or 0 if there is none."""
     bases: int = 0
     tree: str = ""
     scanned: VersionName | None = None
@@ -70,13 +72,13 @@ class Cursor:
     control: str = ""
     shards_done: int = 0
     reached: Stamp = NEVER
-    """The stamp up to which the changes of the first unfinished stream have been applied."""
+    """The timestamp up to which the changes of the first unfinished stream have been applied."""
     rows: int = 0
     added_bytes: int = 0
 
 
 class TreeBuilder:
-    """One runner's attempt to build the tree, starting from a cursor."""
+    """Builds the tree in one attempt of a backup job, starting from the checkpoint `cursor`."""
 
     def __init__(self, dr: DrContext, job: RunningJob, writer: Writer, pace: Pace, cursor: Cursor) -> None:
         self._dr, self._job, self._writer, self._pace, self._cursor = dr, job, writer, pace, cursor
@@ -89,7 +91,11 @@ class TreeBuilder:
         self._due = dr.deadline(CHECKPOINT_SECONDS)
 
     async def build(self) -> tuple[Cursor, bytes]:
-        """Returns the finished tree's cursor and the control state at its cut. Raises Conflict HISTORY_LOST."""
+        """Finishes the tree, and returns its cursor and the encoded control state (buckets, users, settings) at the
+        cut.
+
+        Raises Conflict HISTORY_LOST if a shard no longer has the changes that are needed.
+        """
         await self._watcher.look()
         if not self._cursor.cut:
             for bucket in () if self._cursor.previous else self._watcher.control.buckets:

@@ -1,1 +1,1 @@
-"""Stores backup records in the control group: repositories, policies, runs, gaps and verification results."""
+"""Stores backup records in the control Raft group: repositories, policies, completed backups and their checks."""

@@ -1,4 +1,4 @@
-"""Defines the records that the control group stores about backups, and the record kind of each.
+"""Defines the records that the control Raft group stores about backups, and the kind name of each record type.
 
 Only the repository's own files determine what can be restored. These records say what should be there, so comparing the
 two reveals lost backups.
@@ -77,7 +77,7 @@ class Gap:
 
 @frozen
 class TargetLock:
-    """Says that the target has confirmed the legal hold on all files of a backup."""
+    """Records that the repository's S3 server (the target) has confirmed a legal hold on all files of a backup."""
 
     files: int
 
@@ -96,7 +96,7 @@ class Outcome(StrEnum):
 
 @frozen
 class VerifyResult:
-    """The result of the last verification at one depth. Each of `findings` names one problem."""
+    """The result of the last verification at one `Depth`. Each of `findings` names one problem."""
 
     outcome: Outcome
     job: JobId

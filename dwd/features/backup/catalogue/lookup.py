@@ -1,4 +1,4 @@
-"""Opens repositories by name, and detects the loss of their newest backups or segments."""
+"""Opens backup repositories by name, and detects whether one has lost its newest backups or archived changes."""
 
 from __future__ import annotations
 
@@ -47,7 +47,10 @@ async def open_named_repo(dr: DrContext, name: str, *, writable: bool = False) -
 
 
 def parse_location(location: str) -> tuple[str, str, str]:
-    """Returns the remote, bucket and prefix, which are empty for a directory. Raises InvalidArgument."""
+    """Splits a repository location into the name of a remote S3 server, a bucket and a prefix.
+
+    All three are empty if the location is a directory. Raises InvalidArgument.
+    """
     match = _LOCATION.fullmatch(location)
     if match is None or not location.isprintable():
         hint = "specify an absolute path, or REMOTE:bucket/prefix with a remote from `dwctl remote list`"
@@ -56,7 +59,10 @@ def parse_location(location: str) -> tuple[str, str, str]:
 
 
 async def open_target_at(dr: DrContext, location: str) -> Target:
-    """Returns the target at /a/directory or at REMOTE:bucket/prefix. Raises InvalidArgument, NotFound."""
+    """Opens the storage at a location, which is an absolute path or `<remote S3 server>:<bucket>/<prefix>`.
+
+    Raises InvalidArgument or NotFound.
+    """
     remote, bucket, prefix = parse_location(location)
     if remote:
         return S3Target(await dr.remotes.bucket(remote, bucket), prefix)

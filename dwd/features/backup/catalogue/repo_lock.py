@@ -3,7 +3,8 @@
 One holder's share of the lock is called a claim. There are three kinds of holder:
 * A job calls `acquire_shared` in every step, before it opens the repository. Its claim lasts until the job ends or
   calls `release_shared`, even if the job is paused or moves to another node.
-* The archiver holds a temporary claim (`repo_lease`) while it uploads a batch of changes.
+* The archiver continuously copies changes into an archive of files called segments. It holds a temporary claim
+  (`repo_lease`) while it uploads a batch of changes.
 * A prune, which deletes files, calls `acquire_exclusive` and then `release_exclusive`.
 
 Invariants:
@@ -42,7 +43,7 @@ PENDING_MAX = 64
 
 @frozen
 class Withdrawal:
-    """A prune's decisions: the backups to remove, the backups whose archive ends, and the packs to delete."""
+    """What a prune has decided to delete: backups (`remove`), the archives of backups (`end`), and packs."""
 
     remove: tuple[int, ...] = ()
     end: tuple[int, ...] = ()
@@ -77,10 +78,10 @@ class RepoLock:
     waiting: Mapping[JobId, tuple[str, ...]] = field(default_factory=dict)
     """The backup jobs that released their claim to let a prune run.
 
-    Each job maps to the paths of the tree and the control state from which it will resume.
+    Each job maps to the paths of the checkpoint files from which it will resume. The prune keeps those files.
     """
     owed: Withdrawal | None = None
-    """The removal markers that a prune still has to write, because the target had no space for them."""
+    """The deletions for which a prune still has to write marker files, because the repository was full."""
     pending: tuple[PendingSegment, ...] = ()
 
 
@@ -110,9 +111,9 @@ async def read_claims(dr: DrContext, repo: str) -> RepoLock:
 
 
 def evicted_archive_ends(dr: DrContext, repo: str) -> Records[ArchiveEnd]:
-    """Returns the records of archive ends that no longer fit into the lock's record.
+    """Returns the records that each say up to which timestamp one policy's newest archive reaches.
 
-    Each record says where one policy's newest archive ends.
+    These timestamps are normally in `RepoLock.shipped`. They move here when that map exceeds ARCHIVES_MAX entries.
     """
     return dr.records(f"backup.archive_end/{repo}", ArchiveEnd)
 
@@ -140,7 +141,7 @@ async def acquire_shared(dr: DrContext, repo: str, job: RunningJob) -> None:
 async def release_shared(dr: DrContext, repo: str, job: RunningJob, files: tuple[str, ...]) -> None:
     """Releases the job's shared lock until it calls `acquire_shared` again.
 
-    A prune keeps the `files`, and everything that a tree among them references.
+    A prune keeps the `files`. If one of them is a tree (a backup's list of objects), it also keeps that tree's data.
     """
 
     def drop_claim(lock: RepoLock) -> RepoLock:
@@ -155,8 +156,8 @@ async def repo_lease(dr: DrContext, repo: str, visitor: str) -> AsyncIterator[Re
     """Holds a shared claim on a repository while the context is open, and keeps renewing it.
 
     Raises Busy on entry if the repository is locked exclusively. Also raises Busy on exit if the lease expired and an
-    exclusive lock was taken meanwhile. The work must then be repeated, so trim its source data only after the context
-    has exited.
+    exclusive lock was taken meanwhile. The caller must then repeat its upload, so it must keep the source data until
+    the context has exited.
     """
 
     def acquire(lock: RepoLock) -> RepoLock:
@@ -315,7 +316,7 @@ async def _change(
 async def _find_ended_jobs(dr: DrContext, lock: RepoLock) -> set[JobId]:
     """Returns the jobs whose claims are void: finished jobs, and a paused holder of the exclusive lock.
 
-    The jobs are read from the control group, because the local replica may be too stale.
+    The jobs are read from the control Raft group's quorum, because the local replica may be out of date.
     """
     named = (*lock.jobs, *lock.waiting, *([lock.closed_by] if lock.closed_by else []))
     rows = {job: (await dr.meta.read(GetJob(job=job), deadline=dr.deadline())).job for job in named}

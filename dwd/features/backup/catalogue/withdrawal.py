@@ -1,7 +1,7 @@
 """Writes the marker files with which a prune declares backups, archives and packs (data files) removed.
 
-A prune normally writes the markers before it deletes anything. If the target is full, it records the unwritten markers
-in the repository lock, and deletes files first.
+A prune normally writes the markers before it deletes anything. If the repository is full, the prune records the
+unwritten markers in the repository lock, and deletes files first.
 
 Invariant: every writer first calls `finish_pending_prune`, which writes those markers. A new backup therefore never
 references a file that a prune may still delete.
@@ -44,7 +44,7 @@ async def write_removal_markers(
 async def finish_pending_prune(dr: DrContext, repo: str, repository: Repository) -> None:
     """Writes the markers that an interrupted prune left unwritten.
 
-    The caller must hold the repository lock. Raises whatever the target raises.
+    The caller must hold the repository lock. Raises whatever the repository's storage raises.
     """
     record = await repo_lock.repo_locks(dr).find(repo)
     if record is not None and (owed := record.value.owed) is not None:

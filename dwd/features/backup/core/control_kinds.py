@@ -1,4 +1,4 @@
-"""Defines the record kind that holds restored records until they are activated."""
+"""Defines how the control Raft group stores restored records, such as schedules, until they are activated."""
 
 PAUSED = "restore.paused"
-"""The record kind of a restored record that is not active yet. The record's original path follows this prefix."""
+"""The path prefix (record kind) of a restored record that is not active yet. Its original path follows the prefix."""

@@ -60,8 +60,8 @@ def plan_retention(
 ) -> RetentionPlan:
     """Selects the backups to keep. `cuts` maps each backup's number to its time in Unix ms.
 
-    Backups in `pinned` are always kept, for the reason given there. Rules that count backups or periods skip the
-    backups in `automatic`.
+    Backups in `pinned` are always kept, for the reason given there. `automatic` lists the backups that the cluster took
+    on its own initiative. They do not count for the rules `last`, `daily`, `weekly`, `monthly` and `yearly`.
     """
     order = sorted(cuts, key=lambda number: (cuts[number], number), reverse=True)
     newest = [order[0], max(order)] if order else []

@@ -28,7 +28,11 @@ class Scope:
 
 @dataclass(frozen=True, slots=True, kw_only=True, order=True)
 class VersionName:
-    """Names a version. `version` is NULL_VERSION, a stamp, or the name of a conflict record (`dwd.base.versions`)."""
+    """Identifies an object version.
+
+    `version` is NULL_VERSION, the version's timestamp, or a number that identifies the record of a conflict between
+    regions. `dwd.base.versions` defines these values.
+    """
 
     bucket: str
     key: str
@@ -71,7 +75,7 @@ class SavedVersion:
 
     @property
     def lacks_data(self) -> bool:
-        """Whether only its row was saved, because the cluster could not read its bytes."""
+        """Whether only the version's metadata was saved, because the cluster could not read its data."""
         return self.content.size > 0 and self.inline is None and not self.blocks
 
 

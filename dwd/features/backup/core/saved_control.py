@@ -1,6 +1,7 @@
-"""Defines the control state that a backup stores: users, permissions, buckets, settings and records.
+"""Defines the control state, which is the cluster-wide metadata, in the form that a backup stores.
 
-Each `dwd.api.admin.kinds.declaration.Kind` says what is saved, and why the rest is not.
+It consists of users, permissions, buckets, settings, and the records that features store, such as schedules. Each
+`dwd.api.admin.kinds.declaration.Kind` says what is saved, and why the rest is not.
 
 Secrets are plaintext here, because the repository encrypts the whole value. The encryption keys of buckets and the
 named encryption keys are not saved. Each saved object version contains its own data key, unwrapped, so a restoring
@@ -31,7 +32,7 @@ class SavedAccessKey:
 
 @frozen
 class SavedEntity:
-    """A policy, a provider, a group or a role, with its attributes."""
+    """An IAM policy, identity provider, group or role, with its attributes."""
 
     kind: Entity
     name: str
@@ -50,7 +51,11 @@ class SavedUser:
 
 @frozen
 class SavedBucket:
-    """A saved bucket. `documents` holds (kind, document) pairs, and `settings` holds its (name, value) overrides."""
+    """A saved bucket.
+
+    `documents` holds its S3 configurations, such as lifecycle rules, as (kind, content) pairs. `settings` holds the
+    (name, value) pairs of the cluster settings that it overrides.
+    """
 
     name: str
     owner: str
@@ -64,7 +69,7 @@ class SavedBucket:
 
 @frozen
 class SavedRemote:
-    """A saved remote, with its credentials decrypted in `keys`."""
+    """The saved connection settings of a remote S3 server, with its credentials decrypted in `keys`."""
 
     row: RemoteRow
     keys: bytes = field(repr=False)
@@ -104,6 +109,6 @@ class SavedControl:
     entities: tuple[SavedEntity, ...] = ()
     """The IAM entities, each listed after the entities that it references."""
     vault_keys: tuple[str, ...] = ()
-    """The named keys that Vault protected. Its address and credentials are not saved."""
+    """The names of the encryption keys that HashiCorp Vault protected. Vault's address and login are not saved."""
     records: SavedRecords | None = None
     """The saved records. None in a backup of one bucket, and in a backup written before dwd 1.2."""

@@ -18,7 +18,10 @@ _NICKNAMES = {"hourly": "0 * * * *", "daily": "0 0 * * *", "weekly": "0 0 * * 0"
 
 @frozen
 class Timetable:
-    """A cron expression in a time zone. Work that cannot begin within `window_seconds` is left out; 0 sets no limit."""
+    """A cron expression in a time zone.
+
+    A run is skipped if it cannot begin within `window_seconds` of its scheduled time. 0 sets no limit.
+    """
 
     cron: str
     zone: str = "UTC"

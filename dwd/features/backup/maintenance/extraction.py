@@ -1,9 +1,11 @@
 """Extracts the objects of a backup to plain files, without a cluster. The daemon must not use this blocking code.
 
-An object is written to BUCKET/KEY. If that path is unsafe or already taken, the object is written to `_keys/DIGEST`,
-and its name to `_keys/DIGEST.key`.
+An object is written to `<bucket>/<key>`. If that path is unsafe or already taken, the object is written to
+`_keys/<digest>` instead, where the digest is the SHA-256 of that path. The path itself is then stored in
+`_keys/<digest>.key`.
 
-Invariant: the directory begins empty and gets no symbolic link, so a path without ".." cannot lead out of it.
+Invariant: the output directory starts empty, and no symbolic link is created in it. A path without ".." therefore
+cannot lead out of it.
 """
 
 from __future__ import annotations
@@ -72,7 +74,10 @@ async def read_plaintext(view: View, version: SavedVersion) -> AsyncIterator[Buf
 
 
 async def read_disabled_keys(reader: Reader, view: View) -> set[str]:
-    """Returns the named keys that were last saved as disabled. Raises as `read_named_key_states`."""
+    """Returns the names of the encryption keys that were last saved as not enabled.
+
+    Raises whatever `read_named_key_states` raises.
+    """
     states = await read_named_key_states(reader, view.manifest)
     return {name for name, state in states.items() if state is not Standing.ENABLED}
 

@@ -1,6 +1,8 @@
-"""Manages legal holds on backups. They are stored in the repository, so they survive a takeover.
+"""Manages legal holds on backups.
 
-holds/NUMBER   an encrypted file that contains the reason, as text
+Each hold is an encrypted file in the repository, `holds/<backup number>`, which contains the reason as text. A hold
+therefore stays in force when another cluster takes over the repository. If the repository's storage (the target)
+supports S3 object lock, a job also applies the hold there.
 """
 
 from __future__ import annotations

@@ -1,11 +1,10 @@
 """The job backup.lock, which applies or releases one backup's legal hold on its files, using S3 object lock.
 
-It keeps one file in the repository for each locked backup:
-
-    locks/NUMBER   an encrypted file with the path of the repository configuration that is locked with the backup
+The target is the S3 bucket that stores the repository. For each locked backup, the job keeps an encrypted file there,
+`locks/<backup number>`. That file names the version of the repository's configuration that is locked with the backup.
 
 Invariants:
-* `locks/NUMBER` exists while any of the backup's files may be under legal hold. A prune keeps such a backup;
+* `locks/<backup number>` exists while any of the backup's files may be under legal hold. A prune keeps such a backup;
 * only one of these jobs works on a repository at a time, because backups share files.
 """
 
@@ -31,9 +30,10 @@ from dwd.meta.jobs.kinds import JobPlan, RunningJob
 
 
 class LockKind:
-    """Applies a backup's legal hold to the target, using the hold's state at run time.
+    """Makes the S3 legal holds on a backup's files match the hold that the repository records when the job runs.
 
-    The arguments are `repo`, `backup` (such as "b17"), and `after` ("hold" or "release").
+    The arguments are `repo`, `backup` (such as "b17"), and `after`. The last says which request started the job ("hold"
+    or "release"), but does not decide what the job does.
     """
 
     name = LOCK_KIND

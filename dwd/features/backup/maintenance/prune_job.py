@@ -1,14 +1,16 @@
 """The job backup.prune, which removes the backups that no retention rule keeps, and then deletes unneeded files.
 
 The job saves no progress. Each attempt scans the repository again, but removes only backups that the job's plan lists.
+The target is the directory or bucket that stores the repository. An archive is the changes that were copied
+continuously after a backup, in files called segments.
 
 Invariants:
 * a backup or an archive is first declared removed by writing one marker file. The files that it needs are deleted only
   afterward;
 * a file is deleted only once no writer can ever reference it again. To ensure this, the prune marks unused packs (data
   files) as unusable, and makes writers use new names for content-addressed files. It then confirms with the control
-  group that it held the exclusive lock the whole time. A deletion is therefore harmless however late it happens, even
-  on a node that no longer runs the job;
+  Raft group that it held the repository's exclusive lock the whole time. A deletion is therefore harmless however late
+  it happens, even on a node that no longer runs the job;
 * if the target is full, the prune deletes the reserve file, which exists only to free space for the markers. Markers
   that still do not fit are recorded in the control group. The prune then deletes files (manifests and segments first)
   and writes those markers afterward.
@@ -235,9 +237,9 @@ class PruneKind:
     async def _write_markers(
         self, job: RunningJob, repository: Repository, scan: RepoScan, what: Withdrawal, *, deleted: bool = False
     ) -> None:
-        """Writes the removal markers, marks unused packs, and starts a new generation of file names.
+        """Writes the removal markers, marks unused packs as unusable, and makes writers use new file names.
 
-        `deleted` means that most unused files are already gone and need no mark.
+        `deleted` means that most unused packs are already gone. Only those that still exist are then marked.
         """
 
         async def mark_for_deletion(pack: str) -> None:
@@ -262,7 +264,10 @@ async def _try_write_markers(job: RunningJob, repository: Repository, what: With
 
 
 async def _retire_by_deleting(job: RunningJob, repository: Repository, scan: RepoScan, what: Withdrawal) -> None:
-    """Deletes retired manifests and segments first, so that no listed backup is left without its files."""
+    """Deletes the manifests of the removed backups, and unused segments if the removal markers still do not fit.
+
+    These files go before the data, so that the repository never lists a backup whose data is missing.
+    """
     for number in what.remove:
         await job.report(flush=True)
         if not await repository.target.exists(numbered_path("stubs", number)):

@@ -36,7 +36,7 @@ class PrunePlan:
     despite_damage: bool = False
 
     def restrict_to(self, agreed: PrunePlan) -> PrunePlan:
-        """Restricts this plan to what the confirmed plan also allows."""
+        """Restricts this plan to what `agreed`, the plan that was shown when the job started, also allows."""
         remove, end = set(self.remove) & set(agreed.remove), set(self.end) & {*agreed.end, *agreed.remove}
         return replace(agreed, remove=tuple(sorted(remove)), end=tuple(sorted(end)))
 

@@ -1,4 +1,4 @@
-"""Adds repositories to the cluster, and removes them."""
+"""Adds backup repositories to the cluster, and removes them."""
 
 from __future__ import annotations
 
@@ -42,7 +42,10 @@ Probe = Callable[[str, str], Awaitable[None]]
 
 @frozen
 class RepoSpec:
-    """Describes a repository to create or, with an `identity`, an existing one to add."""
+    """Describes a repository to create, or an existing one to attach.
+
+    `identity` is a private key that opens the existing repository. It is None for a new one.
+    """
 
     name: str
     location: str
@@ -98,10 +101,13 @@ async def add_repo(dr: DrContext, spec: RepoSpec, probe: Probe | None = None) ->
 
 
 async def record_archive_ends(dr: DrContext, name: str, repository: Repository) -> list[tuple[Manifest, Stamp]]:
-    """Records and returns where the archive ends after the last backup of each cluster and policy.
+    """Records and returns how far the archived changes reach after the last backup of each cluster and policy.
 
-    If the repository's end marker is later than that end, the marker's stamp is recorded instead. This cluster is about
-    to replace that marker with its own. Raises Busy during a prune.
+    Each policy has an end marker, a file that says how far its archive should reach. If the marker is ahead of the
+    archive, changes were lost, and the marker's timestamp is recorded instead. That preserves the evidence, because
+    this cluster is about to replace the marker with its own.
+
+    Raises Busy during a prune.
     """
     ends, marked = [], await read_end_markers(repository)
     async with repo_lock.repo_lease(dr, name, f"take-over@{dr.node}") as lease:
@@ -145,7 +151,7 @@ async def remove_repo(dr: DrContext, name: str) -> None:
 
 
 async def check_remote_unused(dr: DrContext, remote: str) -> None:
-    """Raises Conflict meta.remote_in_use if a repository lies on the remote."""
+    """Raises Conflict meta.remote_in_use if a repository is stored on the named remote S3 server."""
     async for record in repos(dr).each():
         if record.value.location.startswith(f"{remote}:"):
             hint = f"run `dwctl backup repo remove {record.name}` first"

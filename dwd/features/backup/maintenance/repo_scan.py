@@ -1,4 +1,8 @@
-"""Compares the files that backups need with those on the target. Verify, prune and export start with this scan."""
+"""Compares the files that backups need with the files in the repository's directory or bucket (the target).
+
+Verification, pruning and export all start with this scan. A backup's archive is the changes that were copied
+continuously after it, in files called segments.
+"""
 
 from __future__ import annotations
 
@@ -96,8 +100,8 @@ class RepoScan:
 
     `findings` maps the path of each missing or damaged file to a message.
 
-    Call `mark` before `list_target`. A file is referenced only once it is durable, so in that order concurrent writers
-    cause no false finding.
+    Call `mark` before `list_target`. Writers store a file before they reference it, so the later listing includes every
+    marked file. In the other order, a file that a concurrent backup adds would be reported as missing.
     """
 
     def __init__(self, repository: Repository, tick: Tick = ignore_tick) -> None:
@@ -136,8 +140,9 @@ class RepoScan:
     ) -> None:
         """Marks the files that the backups and their archives need. A second call reads only new files.
 
-        The archives of backups in `ending` are skipped. `shipped` maps archive folders to the end stamps that the
-        cluster recorded. The ends of other archives come from manifests and end markers.
+        The archives of the backups in `ending` are skipped. Other archives are reported as damaged if they end too
+        early. The expected end comes from the manifests, from marker files, and from `shipped`, which maps each
+        archive's folder to the last timestamp that the cluster wrote there.
         """
         archives: dict[str, list[Manifest]] = {}
         promised, marked = dict(shipped), await read_end_markers(self._repository)
@@ -201,7 +206,7 @@ class RepoScan:
             await self.check(file)
 
     async def check(self, file: ScannedFile) -> None:
-        """Reads a file, and notes it if it is damaged."""
+        """Reads and verifies a file, and adds it to `findings` if it is damaged."""
         await self._tick()
         try:
             await check_file(self._repository, file.path)
@@ -263,7 +268,11 @@ class RepoScan:
             self._walked.add(base.number)
 
     async def _mark_rest(self, bases: Sequence[Manifest]) -> None:
-        """Marks as needed the control state snapshots, and the segments that overlap others or follow a gap."""
+        """Marks the remaining files of an archive as needed.
+
+        These are the snapshots of cluster-wide metadata (the control state), and segments that overlap others or follow
+        a gap.
+        """
         oldest = bases[0]
         archive, seen = (oldest.policy, oldest.hold), oldest.cut
         starts = {shard_folder(*archive, head.shard): head.position for base in bases[::-1] for head in base.positions}

@@ -24,7 +24,7 @@ PRUNE = "prune"
 WORKS = (*(depth.value for depth in Depth), PRUNE)
 DEFAULT_SCHEDULES = {"catalogue": "30 4 * * *", "content": "30 5 * * 0", PRUNE: "30 3 * * *"}
 CONTENT_MS_MAX = 30 * 86_400_000
-"""The longest time allowed between content verifications, which read every pack."""
+"""The longest time allowed between content verifications, which read all data in the repository."""
 UNPRUNED_MS_MAX = 30 * 86_400_000
 """Without a prune schedule, a manual prune becomes overdue after this time."""
 
@@ -55,7 +55,7 @@ class MaintenanceStatus:
 
 
 def schedule_name(repo: str, work: str) -> str:
-    """Returns the name of the schedule that starts this work."""
+    """Returns the name of the schedule for one of a repository's maintenance tasks, as listed in WORKS."""
     return prune_schedule_name(repo) if work == PRUNE else f"verify/{repo}/{work}"
 
 

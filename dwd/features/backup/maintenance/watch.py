@@ -1,4 +1,7 @@
-"""Exports verification results as metrics, and logs each new alarm. It runs on the control group's leader."""
+"""Exports the results of backup repository verifications as metrics, and logs each new alarm.
+
+It runs on the leader of the control Raft group.
+"""
 
 from __future__ import annotations
 

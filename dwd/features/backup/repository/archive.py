@@ -1,4 +1,7 @@
-"""Reads the changes that were archived after a backup. They are stored in files called segments."""
+"""Reads the changes that continuous backup copied after a backup (its archive).
+
+The changes are stored in files called segments. A stamp is the timestamp of a change.
+"""
 
 from __future__ import annotations
 
@@ -108,7 +111,7 @@ async def find_archive_end(
 
 
 async def read_segment(repository: Repository, segment: Segment) -> tuple[list[str], list[tuple[Stamp, Row]]]:
-    """Returns the packs that a segment needs, and its changes."""
+    """Returns the paths of the packs (data files) that a segment needs, and the segment's changes."""
     return await asyncio.to_thread(decode_segment, await repository.load(segment.path))
 
 
@@ -128,8 +131,10 @@ async def load_segments(repository: Repository, segments: AsyncIterator[Segment]
 async def find_control_paths(repository: Repository, manifest: Manifest, stamp: Stamp, named: Stamp) -> list[str]:
     """Returns the path of the control state snapshot in effect at `stamp`, and that of the next snapshot if any.
 
-    `named` is the stamp of the newest snapshot, up to `stamp`, that a segment references. Raises Corrupt if the
-    snapshot in effect is missing.
+    The control state is the cluster-wide metadata, such as buckets and users. Segments reference the snapshot that they
+    need. `named` is the stamp of the newest such reference up to `stamp`.
+
+    Raises Corrupt if the snapshot in effect is missing.
     """
     following = []
     folder, path, since = control_folder(manifest.policy, manifest.hold), manifest.control, manifest.cut
