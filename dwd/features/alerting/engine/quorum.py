@@ -1,4 +1,4 @@
-"""Implements the two interfaces that `QuorumLossNotifier` needs to report a loss of the control group's quorum.
+"""Implements the two interfaces that `QuorumLossNotifier` needs to report that the control Raft group has no quorum.
 
 `ControlQuorum` is this node's view of the quorum. `OutageFile` remembers an outage across a restart.
 """
@@ -23,10 +23,10 @@ from dwd.runtime.files import Files
 SILENCE_SECONDS = 3.0
 ASK_SECONDS = 1.5
 ASKED_MAX = 8
-"""Limits the probes that decide which node sends the alert.
+"""Limits how many nodes are probed to decide which node sends the quorum loss alert.
 
-All nodes have a fixed order. A node probes this many nodes at the start of that order, and this many directly before
-itself.
+All nodes have a fixed order, and the first reachable one sends the alert. A node probes this many nodes at the start of
+that order, and this many directly before itself.
 """
 SHORT_TERM_TIMEOUTS = 12
 """The longest Raft term that counts as short, in election timeouts. Each timeout counts as at least one second."""
@@ -77,7 +77,7 @@ class ControlQuorum:
         return not await fan_out(probed, lambda node: self._clocks.unix_ms(node, seconds=ASK_SECONDS))
 
     def _are_leaders_resigning(self) -> bool:
-        """Detects a run of short terms.
+        """Returns whether this node's disk is full and the control group has had too many short terms in a row.
 
         Voters with full disks still elect leaders, but each leader resigns at once without telling its followers.
         """
@@ -99,7 +99,7 @@ class ControlQuorum:
 
 
 class OutageFile:
-    """Implements `OutageStore`. The file exists only while a resolution remains to be sent."""
+    """Implements `OutageStore`. The file exists from the start of an outage until its "resolved" message is queued."""
 
     def __init__(self, files: Files, path: Path) -> None:
         self._files, self._path = files, path

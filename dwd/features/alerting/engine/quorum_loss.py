@@ -1,6 +1,6 @@
-"""Detects on every node that the control group has lost its quorum, and sends the alert about that directly.
+"""Detects on every node that the control Raft group has lost its quorum, and sends the alert about that directly.
 
-Other alerts are queued in the control group (the outbox), which is impossible without a quorum.
+Other alerts go through a queue (the outbox) that is stored in the control group. That is impossible without a quorum.
 
 To limit duplicates, the nodes have a fixed order, voters first. The first reachable node is the *speaker*, which
 notifies every channel. The other voters send the alert too, in case the speaker cannot reach a channel. They use only
@@ -91,7 +91,7 @@ class _Sending:
     asked: float = float("-inf")
     attempts: dict[str, int] = field(default_factory=dict)
     due: dict[str, float] = field(default_factory=dict)
-    """When each channel's next attempt is due. It is infinite once the trigger is delivered."""
+    """When each channel's next attempt is due. It is infinite during an attempt, and once the alert is delivered."""
     delivered: dict[str, float] = field(default_factory=dict)
 
 
@@ -115,7 +115,11 @@ class QuorumLossNotifier:
         rng: Rng,
         quiet_at: Callable[[], float] = lambda: -math.inf,
     ) -> None:
-        """`quiet_at` returns when the node was last in a steady state, which implies that it had a leader."""
+        """Creates the worker.
+
+        `quiet_at` returns the monotonic time at which this node last confirmed that it was idle and stable. The control
+        group had a leader at that time.
+        """
         self._store, self._channels, self._tasks, self._quorum = store, channels, tasks, quorum
         self._outage_file, self._config, self._clock, self._rng = outage_file, config, clock, rng
         self._why_unwritable, self._quiet_at = why_unwritable, quiet_at
@@ -204,7 +208,10 @@ class QuorumLossNotifier:
         ]
 
     async def _send_trigger(self, current: Outage, config: AlertContext, channel: str) -> None:
-        """Sends the trigger. Failures are retried throughout the outage, because there is no dead-letter queue."""
+        """Sends the alert to one channel, and schedules a retry if that fails.
+
+        Retries continue throughout the outage, because there is no dead-letter queue.
+        """
         message = outage.build_outage_notification(current, config, Action.TRIGGER, self._clock.unix_ms())
         outcome = await send(self._channels, channel, message)
         if isinstance(outcome, Delivered):

@@ -26,7 +26,7 @@ _URGENCY = {State.FIRING: 0, State.ACKNOWLEDGED: 1, State.PENDING: 2}
 class AlertSnapshot:
     """The alerts at one moment.
 
-    `stale` means that they were read from the local replica, because the control group's leader did not respond.
+    `stale` means that they were read from the local replica, because the control Raft group's leader did not respond.
     """
 
     stored: EngineState
@@ -69,9 +69,10 @@ class AlertService:
     quorum_loss: QuorumLossNotifier
 
     async def snapshot(self, *, nearby: bool = False) -> AlertSnapshot:
-        """Returns the current alerts. Without a quorum, when alerts matter most, it reads the local replica.
+        """Returns the current alerts.
 
-        With `nearby`, it always reads the local replica and does not wait for a quorum.
+        Without a quorum, it reads the local replica, because alerts matter most during such an outage. With `nearby`,
+        it always reads the local replica and does not wait for a quorum.
         """
         if self.quorum.is_led():
             with suppress(Unavailable, DeadlineExceeded, Busy):

@@ -1,4 +1,4 @@
-"""Stores the alert engine's state as records in the control group, and changes it one transaction at a time.
+"""Stores the alert engine's state as records in the control Raft group, and changes it one transaction at a time.
 
     alerts/head              the root record, which every change rewrites with compare-and-swap
     alerts/open/KIND/NAME    alerts, incidents, deliveries, silences, policies, rule overrides and report keys

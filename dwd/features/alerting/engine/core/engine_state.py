@@ -22,14 +22,14 @@ from dwd.features.alerting.engine.core.values import (
 from dwd.meta.core.control.events.commands import RecordEvent
 
 JUMP_MS = 2_000
-"""The threshold for detecting a wall clock jump: how far that clock may deviate from the elapsed time."""
+"""How far the wall clock may deviate from the elapsed monotonic time before that counts as a clock jump."""
 CHANGE_BYTES = 600 * 1024
 """The approximate write budget of one evaluation round. The next round handles the remaining changes.
 
 A Raft command holds at most 1 MiB.
 """
 RESERVE_BYTES = 200 * 1024
-"""The extra bytes that a round may write for the first messages of new incidents."""
+"""The bytes that a round may write beyond CHANGE_BYTES, for the first notifications of new incidents."""
 
 
 @frozen

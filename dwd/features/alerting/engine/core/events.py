@@ -16,7 +16,7 @@ APART_MAX = 5
 """The most alerts that get separate events when they change at once. A larger batch shares one event."""
 CAUSE_MS = 15 * 60 * 1000
 _SUBJECTS = {"device": "device", "job_id": "job", "group": "group", "bucket": "bucket", "node": "node"}
-"""Maps labels to the kinds of event subjects, the most specific first."""
+"""Maps alert labels to the kinds of subjects that a cluster event can be about, the most specific first."""
 _CAUSE_KINDS = ("node.down", "device.failed", "job.failed")
 """The kinds of events that cause alerts."""
 

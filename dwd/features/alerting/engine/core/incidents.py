@@ -3,11 +3,14 @@
 An incident is a set of alerts that are sent together, under one deduplication key. A *trigger* message opens it, and a
 *resolution* message closes it. A *pager* is a channel that tracks incidents itself, such as PagerDuty.
 
+An alert *group* covers the alerts with the same rule, severity, escalation policy, channels and `group_by` labels. Each
+incident belongs to one group.
+
 Invariants:
 * A channel that is sent an incident's trigger is also sent its resolution, despite any later muting or change.
-* An incident accepts no new alerts once it is acknowledged or was sent to a pager. New alerts open a new incident. A
-  pager would not page again for a known key, and dwd cannot see whether someone acknowledged the incident there. The
-  exception is an alert storm, in which new alerts join the latest incident.
+* An incident accepts no new alerts once it is acknowledged or was sent to a pager. New alerts open a new incident. The
+  reason is that a pager does not page again for a known key. Also, dwd cannot see whether someone acknowledged the
+  incident at the pager. The exception is an alert storm, in which new alerts join the latest incident.
 """
 
 from __future__ import annotations
@@ -36,9 +39,10 @@ The delay starts at UPDATE_MS_MIN, and doubles with each update or new incident.
 """
 STORM_INCIDENTS = 5
 STORM_PAGE_MS = 60 * 60 * 1000
-"""The minimum time between pages during an alert storm, in which a group has STORM_INCIDENTS open incidents.
+"""The minimum time between pages during an alert storm.
 
-Alerts that fire in between are sent as updates to the latest incident.
+A storm means that a group has STORM_INCIDENTS unacknowledged incidents. Alerts that fire between two pages are sent as
+updates to the latest incident.
 """
 INCIDENT_BYTES = 800
 PIECE = 100

@@ -1,4 +1,4 @@
-"""Builds the alert that says that the control group has lost its quorum.
+"""Builds the alert that says that the control Raft group has lost its quorum.
 
 The alert cannot be stored or queued without a quorum, so nodes send it directly. All nodes use the same deduplication
 key, so receivers can merge the copies. Once the quorum is back, each node that sent the alert queues its resolution.
@@ -25,7 +25,7 @@ class Outage:
 
     alert: Alert
     told: tuple[str, ...] = ()
-    """The channels that may have received the trigger."""
+    """The channels that may have received the alert."""
 
 
 def begin_outage(rule: Rule, node: str, write_error: str, *, since_unix_ms: int, unix_ms: int) -> Outage:

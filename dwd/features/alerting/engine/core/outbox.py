@@ -1,7 +1,8 @@
-"""Builds notifications, and queues them in the outbox until they are delivered.
+"""Builds alert notifications, and keeps them in a stored queue (the outbox) until they are delivered.
 
 A *delivery* is one message for one channel. It stays queued until the channel accepts it or an operator drops it. A
-delivery that was refused, or failed too often, is a *dead letter*.
+delivery that was refused, or failed too often, is a *dead letter*. A *trigger* message opens or updates an incident,
+and a *resolution* closes it. All messages of an incident have the same deduplication key.
 
 Invariants:
 * Deliveries with the same channel and deduplication key are made in order. Only the first one that is not a dead letter
@@ -47,7 +48,7 @@ PER_CHANNEL_MAX = 500
 TEXT_CHARACTERS_MAX = 200
 POSTED_KEPT_MS = 40 * DAY_MS
 REPORT_BYTES_MAX = 220 * KIB
-"""The size limit of a report. A record holds 512 KiB, and encodes each attachment byte as two bytes."""
+"""The size limit of a report. It must fit in a stored record of 512 KiB, where each attachment byte takes two."""
 MESSAGE_BYTES = 600
 DELIVERY_BYTES = 600
 """The fixed overhead of a message record and a delivery record, without their texts."""
@@ -246,9 +247,10 @@ def _find_deliveries(draft: Draft, names: Sequence[str], channel: str) -> list[D
 
 
 def _expand_to_streams(draft: Draft, chosen: Iterable[Delivery]) -> list[Delivery]:
-    """Returns all deliveries with the same channel and dedup key as a chosen one.
+    """Returns all deliveries with the same channel and deduplication key as a chosen one.
 
-    A trigger sent without its resolution would leave an incident open forever.
+    They are retried or dropped together, because a trigger sent without its resolution would leave an incident open
+    forever.
     """
     streams = {delivery.stream for delivery in chosen}
     return [delivery for delivery in draft.deliveries.values() if delivery.stream in streams]

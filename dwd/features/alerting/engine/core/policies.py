@@ -59,10 +59,10 @@ def choose_channels(
 
 
 def repeat_seconds(policy: Policy) -> int:
-    """Returns the interval at which an incident's trigger is resent to pagers, even if the policy has no reminders.
+    """Returns the interval at which an open incident is sent again to paging services such as PagerDuty.
 
-    A resent trigger notifies a person only if the vendor has no open incident. That happens if the vendor lost the
-    trigger, or somebody closed the incident too early.
+    This happens even if the policy has no reminders. The repeat notifies a person only if the service has no open
+    incident. That is the case if the service lost the first message, or somebody closed the incident too early.
     """
     return policy.remind_seconds or BUILT_IN.remind_seconds
 

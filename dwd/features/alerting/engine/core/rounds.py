@@ -14,9 +14,9 @@ from dwd.features.alerting.engine.core.values import Alert
 
 
 def run_round(draft: Draft, config: AlertContext, results: Sequence[RuleResult]) -> Work[bool]:
-    """Applies rule results to the draft, and returns whether all changes fit within its size limit.
+    """Applies rule results to `draft`, a pending change of the alert state. Returns whether all changes fit in it.
 
-    If they did not fit, run another round at once with the same results.
+    A draft has a size limit. If the changes did not fit, run another round at once with the same results.
     """
     rules = effective_rules(config.rules, draft.tunings)
     outbox.remove_obsolete(draft, {channel.name for channel in config.channels})

@@ -23,7 +23,7 @@ SILENCES_MAX = 100
 LASTS_MS_MAX = 90 * DAY_MS
 AHEAD_MS_MAX = 366 * DAY_MS
 ENDED_KEPT_MS = DAY_MS
-"""How long a maintenance window is kept after its end, so that it can be accounted for."""
+"""How long a maintenance window is kept after its end, so that availability accounting can still read it."""
 
 
 class Muter:
