@@ -1,4 +1,4 @@
-"""The JSON documents of a query and of its answer."""
+"""Defines the JSON request and response bodies of the REST endpoints for SQL queries."""
 
 from __future__ import annotations
 

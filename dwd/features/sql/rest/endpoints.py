@@ -1,4 +1,7 @@
-"""POST /api/v1/sql runs a query, and GET /api/v1/sql/pages/{cursor} fetches the rest of its result."""
+"""Defines the REST endpoints for SQL.
+
+POST /api/v1/sql runs a query, and GET /api/v1/sql/pages/{cursor} fetches the rest of its result.
+"""
 
 from __future__ import annotations
 
@@ -74,8 +77,8 @@ FETCH = Operation(
 def sql_endpoints(queries: Queries, authenticator: Authenticator, pages: Pages) -> tuple[Endpoint, ...]:
     """Returns the endpoints that run a query and fetch its pages.
 
-    The run endpoint declares no `Effect`, because the query and its reads go through the middleware as separate
-    requests.
+    The endpoint that runs a query declares no `Effect` for the request middleware. The query and each of its reads
+    already pass through the middleware as separate requests.
     """
 
     async def run(exchange: Exchange) -> Reply:

@@ -38,10 +38,11 @@ KEPT_SECONDS = 300.0
 STALLED_SECONDS = 30.0
 """How long a result must be unused before it counts as stalled.
 
-A full node may evict a stalled result, but only if its owner stores more bytes than the user who needs room.
+When the node has no room for another result, it may evict a stalled one. It does so only if that result's owner stores
+more bytes than the user who needs room.
 """
 AGE_SECONDS_MAX = 900.0
-"""A result's maximum lifetime, however often it is fetched. It matches the HIPAA logoff time."""
+"""A result's maximum lifetime, however often it is fetched. It matches the automatic logoff time used for HIPAA."""
 JUDGED_SECONDS = 1.0
 """The minimum time between checks that a result's owner may still read its data.
 

@@ -1,6 +1,8 @@
 """Reports suspected SQL injection in the audit log, in the cluster's events, and in the metric that raises the alert.
 
 The audit record has the same format as those of intrusion detection, so `dwctl security events` and SIEM sinks show it.
+Cluster events are stored in the control group, which is the Raft group for cluster-wide state.
+
 Invariants, which keep an attack from flooding these logs:
 * In each period of PERIOD_SECONDS, a user's first finding is audited immediately. When the period ends, one more record
   gives the number of that user's later findings.

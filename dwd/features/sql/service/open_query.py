@@ -20,7 +20,10 @@ from dwd.features.sql.service.history import Entry
 
 
 class OpenQuery:
-    """A queued or running query. Times are monotonic seconds. `requester` carries the query's own request."""
+    """A queued or running query. Times are monotonic seconds.
+
+    `requester.request` represents the query itself for auditing, rather than the API call that carried the query.
+    """
 
     def __init__(self, requester: Requester, statement: Statement, entry: Entry, now: float) -> None:
         self.requester, self.statement, self.entry = requester, statement, entry

@@ -117,8 +117,11 @@ class QueryService:
     ) -> AsyncGenerator[T, None]:
         """Runs a query and yields its result as the messages that `split` produces.
 
-        Use this for a handler whose task must not be canceled, because its client would not notice. A separate task
-        holds each result part, and the handler holds one message at a time. Raises Busy if the unsent rows are evicted.
+        To free the rows that a slow client has not fetched, the node cancels the task that holds them. Use this method
+        for an API handler whose task must not be canceled, because its client would not notice. A separate task then
+        holds each result part, and the handler holds only one message at a time.
+
+        Raises Busy if the unsent rows are freed in this way.
         """
         outbox = asyncio.Queue[tuple[T] | Exception | None]()
 

@@ -1,7 +1,9 @@
-"""Limits the number of concurrent queries, and queues the others fairly.
+"""Limits the number of concurrent SQL queries on a node, and queues the others fairly.
 
-Invariants: the waiting user with the fewest running queries goes next. Among equals it is the one who has waited
-longest since their last turn. One user's queries start in order.
+Invariants:
+* The waiting user with the fewest running queries goes next.
+* If several users tie, the user who has waited longest since their last turn goes next.
+* One user's queries start in the order in which they arrived.
 """
 
 from __future__ import annotations

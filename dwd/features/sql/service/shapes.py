@@ -1,4 +1,7 @@
-"""Redacts a statement's literals and comments. Audit records and the history show only this "shape"."""
+"""Redacts the literals and comments of a SQL statement.
+
+The redacted text is called the statement's "shape". Audit records and the query history show only the shape.
+"""
 
 from __future__ import annotations
 
@@ -30,8 +33,10 @@ _STATEMENT = re.compile(
 def redact_statement(text: str, *, parsed: bool) -> str:
     """Returns the text with its literals and comments masked.
 
-    Unless it was `parsed`, the result ends at the first quote, because a stray quote would expose strings as code. Text
-    that does not start like SQL may be a misplaced password, so it is masked entirely.
+    `parsed` says that the text is known to be valid SQL. If it is false, two more rules apply:
+    * The result ends at the first quoted token. After a stray quote, string contents would look like code and stay
+      unmasked.
+    * Text that does not start like SQL is masked entirely, because it may be a misplaced password.
     """
     text = text.lstrip()  # spaces stand for the earlier statements of a text
     pieces: list[str] = []

@@ -1,4 +1,4 @@
-"""The metrics and the trace of queries."""
+"""Records the metrics and traces of SQL queries."""
 
 from __future__ import annotations
 

@@ -21,14 +21,15 @@ from dwd.features.sql.service.open_query import OpenQuery
 USER_BYTES_MAX = 2 * BATCH_BYTES_MAX
 BYTES_MAX = 4 * BATCH_BYTES_MAX
 SMALL_BYTES = 2 * MIB
-"""The largest batch that is accepted even when the node's buffer is full.
+"""The largest batch that is accepted even when the node's limit on unsent bytes is reached.
 
-This keeps a few users from blocking ordinary queries.
+A few users with large results therefore cannot block ordinary queries.
 """
 STALLED_SECONDS = 10.0
 """How long a batch must stay unsent before it counts as stalled.
 
-A full node may evict a stalled batch, but only if its owner holds more bytes than the user who needs room.
+When the node has no room for another batch, it may evict a stalled one. It does so only if that batch's owner holds
+more bytes than the user who needs room.
 """
 EVICTED = "the client did not fetch its rows, and their memory was needed for other queries"
 
@@ -44,8 +45,8 @@ class _Held:
 class UnsentRows:
     """Tracks a node's unsent batches. An API handler holds a batch until it requests the next part or exits.
 
-    Hazard: only the handler can free a batch, so eviction cancels its task with the message EVICTED. That task must
-    serve no other client.
+    Hazard: only the handler can free its batch. To evict a batch, this class therefore cancels the handler's task, with
+    the message EVICTED. That task must serve no other client, or that client would be cut off too.
     """
 
     def __init__(self, clock: Clock) -> None:

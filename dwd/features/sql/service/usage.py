@@ -1,8 +1,9 @@
-"""Accounts for each user's daily queries and scanned bytes across all nodes.
+"""Accounts for each user's daily SQL queries and scanned bytes across all nodes.
 
-Each daemon process writes its own record for each day to the control group. The record is named "DAY/RUN", where RUN
-identifies the process. It holds totals rather than increments, so writing it twice does no harm. A user's usage is the
-sum over all records of the day.
+Each daemon process writes its own record for each day to the control Raft group. The record is named "DAY/RUN", where
+RUN identifies the process. It holds totals rather than increments, so writing it twice does no harm. A user's usage is
+the sum over all records of the day.
+
 Hazard: usage is saved only every SAVE_SECONDS. A node therefore sees other nodes' usage up to that much later, and a
 crash loses the usage counted since the last save.
 """
@@ -72,7 +73,10 @@ class Usage:
         self._unsaved.add(day)
 
     def bytes_today(self, user: str) -> int:
-        """Returns the bytes charged to the user today on all nodes, according to the local control state."""
+        """Returns the bytes charged to the user today on all nodes.
+
+        The usage on other nodes is read from this node's copy of the control group's state.
+        """
         day = self._format_day()
         if (rows := self._copy.records(f"{KIND}/{day}/")) is not self._summed:
             self._summed, self._elsewhere = rows, Counter()

@@ -1,4 +1,4 @@
-"""The table `buckets`."""
+"""Produces the rows of the SQL system table `buckets`."""
 
 from __future__ import annotations
 

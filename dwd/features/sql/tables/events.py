@@ -1,4 +1,4 @@
-"""The table `events`, newest first."""
+"""Produces the rows of the SQL system table `events`, newest first."""
 
 from __future__ import annotations
 

@@ -54,7 +54,7 @@ _NEEDS_THE_KEY = bytes((FORMAT, Scheme.CUSTOMER))
 
 
 class ObjectScan:
-    """One scan of one of the two tables."""
+    """One scan of the table `objects` or `object_versions`."""
 
     def __init__(self, context: Context, access: ScanGuard, throttle: ReadThrottle, scan: Scan) -> None:
         self._context, self._access, self._throttle, self._scan = context, access, throttle, scan

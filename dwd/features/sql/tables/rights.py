@@ -44,7 +44,7 @@ class Right(Enum):
 class Equivalent(NamedTuple):
     """Describes how a table scan is authorized and audited: like a call of the admin API `method`.
 
-    A scan by a user, rather than an operator, has the same effect but is recorded under the name `action`.
+    A scan by an S3 user, rather than an operator, is recorded under the name `action` instead of the method's name.
     """
 
     method: str
@@ -99,7 +99,10 @@ class ScanGuard:
         await self._middleware.check_again(request)
 
     def reaches(self, bucket: str) -> bool:
-        """Returns whether the requester's scope includes anything in the bucket."""
+        """Returns whether the requester may access anything in the bucket, given any restriction to certain buckets.
+
+        Both the requester's own scope and the scopes of its token are checked.
+        """
         return is_bucket_in_scope(self._scope, bucket) and covers_bucket(self._requester.scopes, bucket)
 
     @asynccontextmanager

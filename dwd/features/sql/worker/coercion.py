@@ -101,7 +101,7 @@ def _preserve_instant(
 
 
 def _count_decimals(value: Value) -> int:
-    """Returns how many digits a number, or a list of numbers as text, needs after its point."""
+    """Returns how many decimal places a number needs. For a list of numbers written as text, it returns the maximum."""
     if isinstance(value, str) and value.lstrip().startswith("["):
         return max(map(_count_decimals, re.split(r"""[][,'"]""", value)))
     if not isinstance(value, str | float | Decimal) or not NUMBER.fullmatch(str(value)):

@@ -1,4 +1,7 @@
-"""The messages that the server sends: [1 type][4 length][body]. The worker writes the rows of a query itself.
+"""Encodes the messages that the server sends to a PostgreSQL client.
+
+A message is a type byte, a 4-byte length and a body. The rows of a query are not encoded here, because the query's
+worker process encodes them.
 
 Source: PostgreSQL manual, "Frontend/Backend Protocol", "Message Formats" and "Error and Notice Message Fields".
 """

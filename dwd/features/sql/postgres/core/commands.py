@@ -1,6 +1,7 @@
-"""Parses session commands that read no data, such as BEGIN, SET and SHOW.
+"""Parses PostgreSQL session commands that read no data, such as BEGIN, SET and SHOW.
 
-Only the start of a text is read. Anything unrecognized is treated as a query, which the guard checks.
+Only the start of a text is read. Anything unrecognized is treated as a query. Queries are validated later, by
+`dwd.features.sql.guard`.
 """
 
 from __future__ import annotations
@@ -64,7 +65,7 @@ class Verb(StrEnum):
 class Command:
     verb: Verb
     name: str = ""
-    """The setting, savepoint, statement or portal. It is empty for ALL, and where the verb needs none."""
+    """The name of the setting, savepoint, statement or portal. It is empty for ALL, or if the command has none."""
     value: str | None = None
     """The command's argument, which depends on the verb.
 

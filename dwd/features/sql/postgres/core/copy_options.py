@@ -1,4 +1,4 @@
-"""Reads the options of COPY TO STDOUT, both in brackets and in the older form without them.
+"""Parses the options of COPY TO STDOUT, both in parentheses and in the older form without them.
 
 Source: PostgreSQL manual, "COPY".
 """

@@ -1,4 +1,6 @@
-"""Answers FETCH and MOVE. A cursor is a named portal, and it only moves forward.
+"""Runs the PostgreSQL commands FETCH and MOVE on a cursor, which can only move forward.
+
+A cursor is implemented as a named portal, which is the protocol's term for a statement with bound parameters.
 
 Source: PostgreSQL manual, "DECLARE", "FETCH" and "MOVE".
 """
@@ -15,10 +17,10 @@ from dwd.features.sql.postgres.core.portals import Portal, Steps
 
 
 def fetch(command: Command, portal: Portal, cursor: Portal, settings: Mapping[str, str], rows_max: int) -> Steps[None]:
-    """Runs FETCH or MOVE on `cursor`. `portal` is the portal that executes the command itself, and is suspended after
-    `rows_max` rows.
+    """Runs FETCH or MOVE on `cursor`.
 
-    A `rows_max` of 0 means no limit.
+    `portal` is the portal that executes the FETCH or MOVE command itself. It is suspended after `rows_max` rows. A
+    `rows_max` of 0 means no limit.
     """
     sends = command.verb is Verb.FETCH
     skipped, count = _parse_direction(command, cursor.position - portal.position)

@@ -1,6 +1,9 @@
-"""Implements prepared statements and portals, which are bound statements that a client fetches rows from.
+"""Implements PostgreSQL prepared statements and portals.
 
-Code that needs a query result is written as generators, which yield the I/O for the connection to perform.
+A portal is a statement with bound parameters, from which a client fetches rows.
+
+The module does no I/O itself. Code that needs a query result is written as a generator, which yields actions for the
+connection handler to perform.
 """
 
 from __future__ import annotations
@@ -30,7 +33,8 @@ This work runs on the event loop, so a large batch takes several steps.
 READ_AHEAD_BYTES = 256 * KIB
 """The bytes that a cursor prefetches when it is declared.
 
-A query with a smaller result finishes at once, so its cursor holds no query slot and has no deadline.
+A query with a smaller result finishes at once. Its cursor can then stay open without timing out or counting against the
+limit on concurrent queries.
 """
 COMMITTED, INNERMOST = -1, sys.maxsize
 """Special values of `Portal.depth`. COMMITTED marks a cursor that has outlived its transaction. INNERMOST marks a
@@ -137,7 +141,7 @@ class Portal:
     hold: bool = False
     """Whether the portal is a cursor WITH HOLD."""
     depth: int = INNERMOST
-    """The number of savepoints that enclose the cursor, or COMMITTED or INNERMOST.
+    """The number of savepoints that existed when the cursor was declared, or the special value COMMITTED or INNERMOST.
 
     A rollback that leaves this many savepoints or fewer closes the cursor.
     """

@@ -36,7 +36,10 @@ KEPT_BYTES_MAX = 4 * MIB
 
 
 class Session:
-    """One client's protocol state. The caller must finish the steps of each frame before passing the next."""
+    """One client's protocol state.
+
+    `receive` returns a generator of actions. The caller must run it to the end before passing the next message.
+    """
 
     def __init__(self, settings: Mapping[str, str], time_zones: Mapping[str, str]) -> None:
         """Starts a session with the initial `settings`.
@@ -61,7 +64,9 @@ class Session:
         return b"".join(updates) + backend.encode_ready_for_query(self._transaction.status.value)
 
     def receive(self, frame: Frame) -> Steps[None]:
-        """Answers one message. Raises a DwError only where the connection must end."""
+        """Answers one message. Ordinary errors are sent to the client. A DwError is raised only if the connection must
+        end.
+        """
         if not frontend.is_known(frame):
             raise frontend.protocol_error(f"unexpected message type {frame.kind.hex()}")
         if frame.kind == frontend.SYNC:
@@ -321,10 +326,10 @@ class Session:
             raise Failure.TRANSACTION_FAILED.error("the current transaction is aborted because a statement failed")
 
     def _require_purpose(self, prepared: Prepared, purpose: str, position: int) -> None:
-        """Checks that a statement does not change `dwd.purpose` after a query in the same query string. Clearing it is
-        allowed.
+        """Checks that a statement does not change `dwd.purpose` after a query in the same query string.
 
-        Such a statement may have been injected through a pasted value.
+        That setting declares why the client reads protected data. A statement that changes it after a query may be a
+        SQL injection. Clearing the setting is allowed.
         """
         match prepared.command:
             case None | Command(verb=Verb.DECLARE):

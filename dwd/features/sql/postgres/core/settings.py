@@ -1,4 +1,4 @@
-"""Defines session settings. A value is accepted only if the server really honors it."""
+"""Defines the settings of a PostgreSQL session. SET accepts a value only if the server really honors it."""
 
 from __future__ import annotations
 
@@ -136,7 +136,8 @@ def initial_settings(
 ) -> dict[str, str]:
     """Returns the settings with which a session begins. Raises NotFound and InvalidArgument.
 
-    Drivers send their machine's time zone by default. That is ignored; only a zone in the `options` parameter applies.
+    The `timezone` startup parameter is ignored, because drivers fill it with their machine's zone by default. Only a
+    zone in the `options` parameter applies.
     """
     if parameters.get("database", "") != DATABASE:
         raise Failure.NO_SUCH_DATABASE.error(f"the only database is {DATABASE}")

@@ -1,7 +1,8 @@
-"""Splits a client's text into statements, and finds the query inside DECLARE and COPY.
+"""Splits a PostgreSQL client's text into statements, and finds the query inside DECLARE and COPY.
 
 Invariants:
-* The SQL guard later checks every query that is found here. A wrong split therefore cannot run a forbidden statement.
+* `dwd.features.sql.guard` later checks that each query found here is allowed. A wrong split therefore cannot run a
+  forbidden statement.
 * The text before an extracted query is replaced with spaces, so that error positions match the client's text.
 """
 

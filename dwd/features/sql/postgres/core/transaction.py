@@ -1,4 +1,7 @@
-"""The state of a session's transaction. No query writes, so only settings can be committed or rolled back."""
+"""Tracks the transaction of a PostgreSQL session.
+
+Queries are read-only, so only changes to session settings can be committed or rolled back.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Defines the supported PostgreSQL types, and maps DuckDB types to them.
 
-Source: the catalogue pg_type of PostgreSQL 15. Clients have these numbers built in.
+Source: the catalog `pg_type` of PostgreSQL 15. Clients have its type OIDs built in.
 """
 
 from __future__ import annotations
