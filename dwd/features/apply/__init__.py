@@ -1,1 +1,1 @@
-"""Exports the configuration of a cluster, and makes a cluster match a file."""
+"""Exports a cluster's configuration to a file, and changes a cluster's configuration to match such a file."""

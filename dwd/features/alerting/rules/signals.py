@@ -1,4 +1,7 @@
-"""Helpers that build the rules' signals, and the signals that several rules share."""
+"""Builds the signals that alert rules evaluate, and defines those that several rules share.
+
+A signal is a metric query together with its unit.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Computes the cluster-wide gauges that the control group's leader reports from its local replica."""
+"""Computes the cluster-wide gauges that the leader of the control Raft group reports from its local replica."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from dwd.objects.transfer.core.progress import decode_status
 
 STALLS_VERSION = 19
 SAVED_AFTER_MS = 60_000
-"""The minimum duration of a stall that is saved. Shorter stalls are not worth a write."""
+"""How long a job must make no progress before the stall is saved. Shorter stalls are not worth a write."""
 _GRACE_STEP = 2
 """The step in which a CA rotation waits for operators. In its other steps, it waits for nodes and regions."""
 
@@ -43,7 +43,10 @@ def member_gauges(topology: Topology, now_ms: int) -> Values:
 
 
 def operator_gauges(rows: Iterable[OperatorRow], now_ms: int) -> Values:
-    """Yields whether each operator's renewal is overdue. Like `dwctl status`, it ignores long-expired certificates."""
+    """Yields, for each operator, whether the renewal of their client certificate is overdue.
+
+    Like `dwctl status`, it ignores certificates that expired long ago.
+    """
     for row in rows:
         recent = now_ms - row.expires_unix_ms < WARN.total_seconds() * 1000
         yield (
@@ -89,8 +92,8 @@ class Stalls:
     def _make_progress_key(self, row: JobRow, stalled: Collection[str]) -> str:
         """Returns a key that changes with the job's progress, or an empty string while the job waits by design.
 
-        `stalled` holds the keys that were already stalled. They stay stalled even if the job's row shows no failure,
-        because each retry clears the last failure.
+        `stalled` holds the keys of the jobs that were already stalled. Such a job stays stalled even if its stored
+        state shows no failure, because each retry clears the last failure.
         """
         paused = row.state is JobState.PAUSED
         key = f"{row.job} {paused} {row.step} {row.done} {zlib.crc32(row.cursor)}"

@@ -28,7 +28,7 @@ def group_gauges(host: HostView, down: Collection[NodeId], uncounted: int, dead:
     """Computes the Raft group gauges.
 
     `uncounted` is the number of shards that this node leads and whose blocks are not counted yet. `dead` is the number
-    of shards without a live replica, which only the control group's leader reports.
+    of shards without a live replica. Only the leader of the control Raft group reports that number.
     """
     leaderless: list[GroupId] = []
     at_risk = broken = 0

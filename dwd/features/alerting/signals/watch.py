@@ -34,7 +34,7 @@ STALE_SECONDS = 60.0
 
 
 class StateWatch:
-    """Samples the cluster's state. Wake it when the control group changes, so that a dead node shows at once."""
+    """Samples the cluster's state. Wake it when the cluster topology changes, so that a dead node shows at once."""
 
     name = "alerts.signals"
     idle_seconds = 5.0
@@ -86,7 +86,8 @@ class StateWatch:
     async def _find_dead_shards(self, topology: Topology, down: set[NodeId]) -> None:
         """Counts the shards that have no live replica.
 
-        Other nodes are queried again only if the down nodes or the remote shards change, or a shard is missing.
+        Other nodes are queried again only while a shard is missing, or after a change. A change is a different set of
+        down nodes, or of shards without a replica on this node.
         """
         shards = frozenset(shard.group for shard in topology.shard_map.ranges if down)
         elsewhere = shards.difference(self._context.host.groups())

@@ -1,4 +1,4 @@
-"""Defines the records that the alert engine stores in the control group.
+"""Defines the records that the alert engine stores in the control Raft group.
 
 There are two kinds of time. Fields that end in `unix_ms` hold wall clock time, for display and for calendar dates.
 Fields that end in `steady_ms` are for timers. Steady time is the wall clock plus an offset that cancels its jumps
@@ -37,7 +37,7 @@ class Head:
     """The engine's root record. Every change rewrites it with compare-and-swap, which serializes the changes."""
 
     evaluator: str = ""
-    """The fencing token of the evaluating leader. No other leader may submit results."""
+    """The fencing token of the Raft leader that evaluates the alert rules. No other leader may store rule results."""
     offset_ms: int = 0
     steady_ms: int = 0
     """The steady time of the last change. Steady time never drops below this value."""
@@ -96,7 +96,7 @@ class Group:
     severity: Severity
     policy: str
     channels: tuple[str, ...]
-    """The channels of all the policy's steps."""
+    """The channels of all steps of the escalation policy."""
     labels: Labels = ()
 
 
