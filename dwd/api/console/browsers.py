@@ -36,7 +36,7 @@ HEADERS = {
 def require_host(host: str, options: ConsoleOptions, *, secure: bool) -> None:
     """Raises PermissionDenied for an unknown Host header, to prevent DNS rebinding.
 
-    Over TLS the browser has checked the name against the certificate.
+    Over TLS, any host name is accepted, because the browser has already checked it against the certificate.
     """
     name = host_name(host)
     if name and (secure or name == "localhost" or name in options.hosts or _is_address(name)):
@@ -76,7 +76,10 @@ def cookie_name(options: ConsoleOptions, *, secure: bool) -> str:
 
 
 def cookies(headers: Mapping[str, str], name: str) -> list[str]:
-    """Returns all values sent for a cookie name. A server on another port of the host may have set the same name."""
+    """Returns all values sent for a cookie name.
+
+    There can be several, because a server on another port of the same host may have set a cookie with that name.
+    """
     pairs = (pair.strip().partition("=") for pair in headers.get("cookie", "").split(";"))
     return [value for key, _, value in pairs if key == name][:COOKIES_MAX]
 
@@ -88,7 +91,8 @@ def session_cookie(options: ConsoleOptions, secret: str, secure: bool) -> dict[s
 def build_cookie_header(name: str, secret: str, *, secure: bool, seconds: int = 0) -> dict[str, str]:
     """Returns the header that sets the cookie, or removes it when `secret` is empty.
 
-    SameSite is Lax so that the link in a notification opens its page. No GET changes anything.
+    SameSite is Lax, so that a user who follows a link from a notification stays signed in. This is safe because no GET
+    request changes anything.
     """
     flags = ("; Secure" if secure else "") + ("" if secret and not seconds else f"; Max-Age={seconds}")
     return {"Set-Cookie": f"{name}={secret}; Path={ROOT}; HttpOnly; SameSite=Lax{flags}"}

@@ -20,7 +20,7 @@ from dwd.net.middleware.chain import Middleware
 class ConsoleContext:
     """The node's components that the console uses.
 
-    `ensure_fresh` raises Unavailable while this node's replica of the control group is stale.
+    `ensure_fresh` raises Unavailable while this node's replica of the control Raft group is stale.
     """
 
     options: ConsoleOptions

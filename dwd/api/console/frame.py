@@ -1,4 +1,7 @@
-"""Assembles pages from their parts and the menu, and renders an error in place of a part that fails."""
+"""Assembles console pages from the menu and their parts. A part is a section of a page that loads its own data.
+
+If a part fails, an error is rendered in its place, and the rest of the page is still shown.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +32,7 @@ async def _load_cluster(view: View) -> Values:
 
 CLUSTER = Part(name="cluster", load=_load_cluster)
 FRAME = Page(path="", title="", template="frame.html", parts=(CLUSTER,))
-"""The frame around every page. Its live part shows the cluster's status."""
+"""The common layout around every page. It has one part, which shows the cluster's status and updates automatically."""
 
 
 class Frame:
@@ -52,7 +55,7 @@ class Frame:
             return await self._renderer.render(FRAME.template, macro, {"error": sanitize_error(error)})
 
     async def page(self, page: Page, view: View, session: Session, values: Values, parts: dict[str, Markup]) -> Markup:
-        """Renders a whole page from the arguments of its macro and the HTML of its parts."""
+        """Renders a whole page. `values` are its template macro's arguments, and `parts` is the HTML of its parts."""
         wrap = Markup('<div class="part" id="part-{0}" sse-swap="part-{0}">{1}</div>')
         placed = {name: wrap.format(name, html) for name, html in parts.items()}
         content = await self._renderer.render(page.template, "page", values, view=view, parts=placed)

@@ -1,7 +1,10 @@
-"""Streams the parts of a console page that refresh themselves to the browser, as server-sent events.
+"""Keeps open console pages up to date, by sending new HTML to the browser as server-sent events.
+
+A page consists of parts, which are sections that are rendered and refreshed independently.
 
 Invariants:
-* A part is rendered once for all viewers with the same URL and role, and only while it has a viewer.
+* A part is rendered only while it has a viewer. Unless the part is marked `personal`, all viewers with the same URL and
+  role share one rendering.
 * A stream has no queue. A slow reader skips updates, and gets the newest HTML of each part.
 * An open stream does not count as activity, so it never prevents its session's idle timeout.
 
@@ -28,10 +31,10 @@ from dwd.meta.core.control.rows import Role
 from dwd.runtime.tasks import Tasks
 
 STREAMS_MAX = 32
-"""The most open streams.
+"""The most open streams on one node.
 
-Each stream uses a connection of the admin listener, and one client address may use only half of the listener's
-connections.
+Each stream occupies a connection of the admin listener, which lets one client address use only half of its connections.
+The limit keeps streams from using up that share.
 """
 STREAMS_PER_SESSION_MAX = 8
 STREAMS_PER_PERSON_MAX = STREAMS_MAX // 2
@@ -39,7 +42,10 @@ STREAMS_PER_PERSON_MAX = STREAMS_MAX // 2
 BEAT_SECONDS = 5.0
 """The heartbeat interval, which lets the browser distinguish a broken connection from an idle cluster."""
 KEPT_MAX = 64
-"""The most page parts whose HTML is cached between serving a page and the opening of its event stream."""
+"""The most page parts whose HTML is cached after a page is served.
+
+The browser opens the page's event stream soon afterward, and the cache saves rendering the parts again for it.
+"""
 _LINE_END = re.compile(r"\r\n|\r|\n")
 _log = structlog.get_logger("dwd.console")
 
@@ -146,7 +152,7 @@ class Live:
         )
 
     def _make_closing_event(self, stream: _Stream) -> bytes:
-        """Returns the last event of a stream whose session has ended or changed its role."""
+        """Returns the event that ends a stream if its session has ended or changed its role. Otherwise returns b""."""
         try:
             return b"" if self._sessions.role(stream.session) is stream.view.role else _encode_event("stale", "")
         except Unauthenticated as error:
@@ -189,7 +195,10 @@ class Live:
 
 
 def _make_feed_key(page: Page, part: Part, view: View) -> _Key:
-    """Returns the key under which viewers share a part. The frame's parts have the same key on every page."""
+    """Returns the key under which viewers share a part's HTML.
+
+    A part of the layout around all pages, such as the cluster status, has the same key on every page.
+    """
     viewer = str(view.peer) if part.personal else ""
     return page.path, part.name, view.role, viewer, tuple(sorted(view.arguments.items())) if page.path else ()
 

@@ -83,8 +83,9 @@ class View:
 class Part:
     """A section of a page that is loaded and refreshed independently.
 
-    The template macro `name` renders the values that `load` returns. If that fails, the section shows the error. While
-    it has a viewer, it is rendered again every `seconds`. If `seconds` is None, only an action refreshes it.
+    `load` returns the values to show, and the template macro called `name` renders them. If either step fails, the
+    section shows the error. While the section has a viewer, it is rendered again every `seconds`. If `seconds` is None,
+    it is refreshed only after a user's action, such as submitting a form.
     """
 
     name: str
@@ -109,7 +110,7 @@ class Done:
 
 @frozen
 class Transfer:
-    """A request whose body or answer is not a page, such as an upload or a download."""
+    """A request whose body or response is not a page, such as an upload or a download."""
 
     view: View
     headers: Mapping[str, str]
@@ -151,9 +152,9 @@ class Page:
     title: str
     """The page's title. It may contain URL parameters, as in "Job {job}"."""
     template: str
-    """A file in the templates/ directory of the console or of a feature.
+    """The name of a file in the templates/ directory of the console or of a feature.
 
-    All those directories share one namespace, as the static/ directories do.
+    The name must be unique across all of those directories. The same holds for the files in the static/ directories.
     """
     section: Section | None = None
     """The menu section that lists the page, or None if it has no menu entry.
@@ -161,7 +162,7 @@ class Page:
     For a page without an entry, the menu highlights the listed page whose path is a prefix of this page's path.
     """
     rank: int = 0
-    """The page's position in its menu section, lowest first. Pages of equal rank follow the order of the features."""
+    """The page's position in its menu section, lowest first. Pages of equal rank keep their registration order."""
     query: tuple[str, ...] = ()
     """The query parameters that the page reads."""
     load: Callable[[View], Awaitable[Values]] | None = None

@@ -1,6 +1,7 @@
-"""Turns templates into HTML. Everything is escaped unless it is Markup, and a name that is not defined is an error.
+"""Renders the console's Jinja templates as HTML, and holds its static files.
 
-Templates are compiled and run in a thread, so that they do not block the event loop.
+Every value is escaped unless it is Markup. A template that uses an undefined name raises an error. Templates are
+compiled and run in a thread, so that they do not block the event loop.
 """
 
 from __future__ import annotations

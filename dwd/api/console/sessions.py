@@ -1,9 +1,11 @@
 """Stores console sessions and one-time sign-in links in the memory of one node.
 
-Only digests of their secrets are kept.
+Only hashes of session cookies and link codes are kept.
 
-Invariants: a session that has ended never becomes valid again. A link works only once. No function here blocks or
-awaits.
+Invariants:
+* A session that has ended never becomes valid again.
+* A link works only once.
+* No function here blocks or awaits.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Finds out who is signing in: by a one-time link, by a token, or through an OIDC provider."""
+"""Authenticates users who sign in to the console with a one-time link, an API token or an OIDC provider."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ from dwd.net.pki.peers import Peer
 from dwd.objects.iam.oidc import Claims
 
 ATTEMPTS = Rate(per_second=0.1, burst=10)
-"""The per-address limit on sign-ins with a user and key. Links cannot be guessed, so they are exempt."""
+"""The per-address rate limit on sign-ins with an API token. One-time links cannot be guessed, so they are exempt."""
 PROVIDER_CALLS = Rate(per_second=2, burst=30)
-"""The per-address limit on requests that make this node call the provider."""
+"""The per-address rate limit on requests that make this node call an OIDC provider."""
 VERIFIER_BYTES = 32
 
 

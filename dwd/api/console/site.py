@@ -1,7 +1,9 @@
 """Handles the console's HTTP requests.
 
 A request's Host, transport security, origin and session are checked in that order. Writes also need a CSRF token.
-Sign-in uses the local replica of the control group, so it works without a quorum. Single sign-on needs a quorum.
+
+Signing in with a link or a token reads only the local replica of the control Raft group. So it works even while that
+group has no quorum. Single sign-on stores a new token, and therefore needs a quorum.
 
 Invariant: without a session, only the static files and the sign-in pages are served.
 """
@@ -91,7 +93,8 @@ class Site:
     def _find_session(self, incoming: MountRequest) -> Session | None:
         """Returns the request's session, or None.
 
-        Two valid session cookies mean that a server on another port of the host planted one, so both are ignored.
+        If the request has cookies for two valid sessions, a server on another port of the host has planted one of them.
+        Both are then ignored.
         """
         sent = browsers.cookies(incoming.head.headers, browsers.cookie_name(self._options, secure=incoming.secure))
         sessions = {session for session in map(self.sessions.find, sent) if session is not None}
@@ -237,7 +240,10 @@ class Site:
         self.live.refresh()
 
     async def _render_error(self, incoming: MountRequest, session: Session | None, error: DwError) -> Reply:
-        """Returns the error as JSON for scripts, and as a page or a sign-in redirect for navigation."""
+        """Builds the response for an error.
+
+        A request from the page's scripts gets JSON. A page load gets an error page, or a redirect to the sign-in page.
+        """
         head = incoming.head
         if head.method not in {"GET", "HEAD"} or head.raw_path == LIVE:
             message = " ".join(filter(None, map(format_sentence, (error.message, error.hint))))

@@ -1,1 +1,1 @@
-"""The contract between the node and its features. Start at `feature.Feature`."""
+"""The contract between the node and its features, the modules in `dwd.features`. Start at `feature.Feature`."""

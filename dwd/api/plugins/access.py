@@ -3,7 +3,7 @@
 Services that only nodes may call are recognized by their protobuf package. Every method of any other service must
 declare who may call it, and a test enforces that.
 
-Only admins may let a node join, because whoever runs a node holds the cluster's keys.
+Only admins may create join tokens for new nodes, because whoever runs a node holds the cluster's keys.
 """
 
 from __future__ import annotations
@@ -33,10 +33,13 @@ NOBODY = frozenset[Role]()
 
 @frozen
 class Access:
-    """Defines who may call one method.
+    """Defines who may call one method: operators with one of `roles`, other `nodes`, or joining nodes (`joiners`).
 
-    `without_control` allows the call while the local replica of the control group is stale. It is meant for status and
-    quorum recovery. Set `effect` only if `dwd.api.admin.rpc.middleware.calls` would infer the wrong one.
+    `without_control` allows the call while the local replica of the control Raft group is stale. It is meant for status
+    and quorum recovery.
+
+    `effect` is the category, such as read or admin, that decides how calls are audited. Set it only if
+    `dwd.api.admin.rpc.middleware.calls` would infer the wrong one.
     """
 
     roles: frozenset[Role] = NOBODY

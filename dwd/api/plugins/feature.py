@@ -29,7 +29,10 @@ def always(_context: object) -> bool:
 
 
 def has_records(*kinds: str) -> Condition:
-    """Returns the condition that the control group holds a record of one of these kinds."""
+    """Returns a condition that is true while the control Raft group stores a record of one of these kinds.
+
+    Features keep their own state in such records, so this tells whether a feature is in use.
+    """
     return lambda context: any(map(context.meta.view.has_records, kinds))
 
 
@@ -68,19 +71,23 @@ class JobSpec:
     A caller who passes such an argument needs permission for that kind too.
     """
     check_start: str = ""
-    """Names an async function that takes the context and the caller's role, and raises to refuse starting the job."""
+    """The import path of a check that raises to refuse starting the job.
+
+    It is an async function that takes the context and the caller's role.
+    """
     check_change: str = ""
     """The import path of a check that raises to refuse pausing, resuming or canceling the job.
 
-    It is an async function that takes the context, the caller's role and the job's row.
+    It is an async function that takes the context, the caller's role and the job's stored `JobRow`.
     """
 
 
 @frozen(kw_only=False)
 class WorkerSpec:
-    """A background worker. It is listed as idle until `when` first holds, and runs from then on.
+    """A background worker. It is listed as idle until the condition `when` first holds, and runs from then on.
 
-    It starts once the node listens and has a copy of the control group, and stops after the listeners have drained.
+    It starts only after the node accepts connections and has a replica of the control group. At shutdown, it stops
+    after the listeners have drained.
     """
 
     name: str
@@ -139,8 +146,8 @@ class Feature:
     audited_fields: str = ""
     """The text fields of this feature's requests that the audit log may record, separated by spaces.
 
-    They add to the common audited fields. A field name applies to all services, so it must not hold a secret in any
-    service.
+    They are added to the built-in list of such fields. A listed name applies to the requests of all services, not only
+    this feature's. So no service may use a field of that name for a secret.
     """
     audited_arguments: str = ""
     """The arguments of this feature's jobs that the audit log may record. The rules of `audited_fields` apply."""

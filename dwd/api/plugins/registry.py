@@ -1,6 +1,8 @@
 """Holds the declarations of all features, by name. `dwd.node.features` registers them, once in each process.
 
-Invariant: calls to an unregistered method are refused. Only admins may manage jobs of an unregistered kind.
+Invariants:
+* Calls to an unregistered method are refused.
+* Only admins may manage jobs of an unregistered kind.
 """
 
 from __future__ import annotations

@@ -1,8 +1,10 @@
-"""Authenticates bearer tokens against the local replica of the control group.
+"""Authenticates bearer tokens against the local replica of the control Raft group, which stores them.
 
-The replica's freshness is confirmed every second (`dwd.meta.freshness`), so a revoked token is refused within five
-seconds. While the replica is stale, tokens are accepted only for status and recovery operations, because these must
-work without a quorum. `dwd.api.plugins.access` makes the same exception for operators' certificates.
+The node confirms every second that its replica is up to date (`dwd.meta.freshness`). So a revoked token is refused
+within five seconds.
+
+While the replica is stale, tokens are accepted only for status and recovery operations, because these must work without
+a quorum. `dwd.api.plugins.access` makes the same exception for operators' certificates.
 """
 
 from __future__ import annotations
@@ -116,7 +118,10 @@ def read_authorization(header: str) -> tuple[str, str]:
 
 
 def require_valid_token(word: str, row: ApiTokenRow | None, user: UserRow | None, now_ms: int) -> ApiTokenRow:
-    """Returns the row if `word` is its secret and it is neither revoked nor expired. Raises Unauthenticated."""
+    """Returns the stored token `row` if `word` is its secret, and it is neither revoked nor expired.
+
+    Raises Unauthenticated otherwise, and also if the token's user is disabled.
+    """
     if row is None or not matches_token_digest(word, row.digest):
         raise Unauthenticated(UNKNOWN_TOKEN, "the token is not known to this cluster")
     _require_enabled(row, user, now_ms)

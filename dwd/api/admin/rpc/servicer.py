@@ -1,4 +1,4 @@
-"""The Admin service, which covers joins, workers, buckets, objects, users and access keys."""
+"""The Admin service, which admits new nodes and manages background workers, buckets, objects, users and keys."""
 
 from __future__ import annotations
 

@@ -46,9 +46,9 @@ class Plan:
     reason: str = ""
     notes: tuple[str, ...] = ()
     pinned: bool = False
-    """Whether a concurrent change to any setting makes the plan fail.
+    """Whether the plan fails if any setting changes concurrently, even one that the plan does not edit.
 
-    This is for plans such as rollbacks, which would mean something else on a later version.
+    Rollbacks set this. "Undo the last change", for example, would undo a different change if planned again later.
     """
 
 
@@ -119,10 +119,10 @@ async def make_plan(context: AdminContext, planner: Planner, *, expected: int | 
 async def apply_plan(
     context: AdminContext, planner: Planner, *, by: str, reason: str = "", expected: int | None = None
 ) -> tuple[Plan, int]:
-    """Plans and commits a change. Returns the plan and the new version once the local replica has it.
+    """Plans and commits a change. Returns the plan and the new version once the local replica has that version.
 
-    Raises Conflict settings.changed if someone else changed one of the same values concurrently, or any value since
-    the `expected` version.
+    Raises Conflict settings.changed if someone else changed one of the same values concurrently. If `expected` is
+    given, it also raises that error if the settings are no longer at that version.
     """
     reason = sanitize_remark(reason, "settings.reason")
     await await_version(context, table.VERSION)
@@ -212,8 +212,9 @@ async def _commit(context: AdminContext, plan: Plan, *, by: str, reason: str) ->
 def _touch_released_tiers(proposal: Proposal) -> Iterable[SetSetting]:
     """Returns commands that update the modification time of each remote tier that a storage class stops using.
 
-    The commands rewrite the tier's setting with the same value. This starts the grace period during which the tier's
-    remote cannot be removed.
+    A remote tier is a location on an external S3 server, and is defined by a setting. The commands rewrite that setting
+    with the same value. Blocks may still be in transit to the tier, so its server cannot be removed until a grace
+    period after that time.
     """
     left = filter(is_remote_tier, map(proposal.before.setting, proposal.edits))
     return [SetSetting(name=scheme, value=proposal.before.setting(scheme)) for scheme in left]

@@ -46,10 +46,10 @@ def _require_usable_profile(setting: AnySetting, context: AdminContext, values: 
 
 
 def _require_achievable_goal(context: AdminContext, values: Values) -> None:
-    """Checks that the survival goal can be met.
+    """Checks that the cluster can meet the survival goal, which names the kind of failure that data must survive.
 
-    A cluster-wide goal is checked for a new bucket with default settings, and for each bucket that would have this
-    goal.
+    A goal for the whole cluster is checked for each bucket that would have it. It is also checked for a new bucket with
+    default settings.
     """
     goal, bucket, meta = values[GOAL], values.scope.bucket, context.meta
     if goal is Goal.NONE:
@@ -93,7 +93,8 @@ def _require_no_downgrade(context: AdminContext, values: Values) -> None:
 CHECKED_WHEN_UNSET = frozenset({GOAL.name})
 """The settings that are also validated when they are unset.
 
-A bucket then inherits the cluster's value, which has never been validated for that bucket.
+When a bucket's own value is unset, the bucket inherits the cluster's value. That value may not be valid for this
+bucket.
 """
 CHECKS: Mapping[AnySetting, Check] = {
     **{setting: partial(_require_usable_profile, setting) for setting in CLASS_PLACES.values()},

@@ -1,4 +1,8 @@
-"""Checks a change of objects.minio_compatible against the buckets that it affects."""
+"""Checks a change of the setting objects.minio_compatible against the buckets that it affects.
+
+In MinIO-compatible mode, clients cannot reach objects whose keys start with a slash. So the mode cannot be turned on
+for a bucket that has such keys.
+"""
 
 from __future__ import annotations
 

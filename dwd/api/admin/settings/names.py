@@ -1,4 +1,7 @@
-"""Resolves and formats the names of settings and scopes."""
+"""Resolves and formats the names of cluster settings and of their scopes.
+
+A scope is what a value applies to: the whole cluster, or one node, bucket or region.
+"""
 
 from __future__ import annotations
 
@@ -21,9 +24,9 @@ _IN_THE_BUCKET = {
     DEFAULT_COMPRESSION: "set",
     DEFAULT_ENCRYPTION: "set",
 }
-"""Maps each setting that a bucket stores in its own row to the `dwctl bucket` command that changes it.
+"""The settings whose value for one bucket is changed with `dwctl bucket`, each with the subcommand to use.
 
-These settings are in the row because objects and shards depend on them.
+That value is part of the bucket's own metadata, not of the cluster settings, because objects and shards depend on it.
 """
 
 

@@ -43,7 +43,8 @@ class Snapshot:
     def find_last_change(self, setting: AnySetting, scope: Scope) -> SettingChangeRow | None:
         """Returns the last change that altered the setting's effective value in this scope.
 
-        That may be the removal of an explicit value, or a change of the cluster's tier, which selects defaults.
+        That change may have removed an explicit value. It may also have changed the cluster's service tier, which
+        determines the defaults of other settings.
         """
         texts = self.texts()
         present = setting.resolve(Texts(texts), scope)

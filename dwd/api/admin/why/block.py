@@ -24,9 +24,10 @@ _REPAIRS = {
 
 @frozen
 class BlockSnapshot:
-    """A block's metadata. `devices` hold its fragments, and `verdict` is its repair assessment.
+    """A block's metadata. `devices` are the devices that hold its fragments. `verdict` says what repair it needs.
 
-    `verdict` is None for a block without local fragments, as in a remote tier, or if its layout is not known yet.
+    `verdict` is None if the block is stored on an external S3 server. It is also None if this node has not yet received
+    the layout that maps the block to its devices.
     """
 
     id: str

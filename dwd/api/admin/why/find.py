@@ -1,6 +1,7 @@
-"""Resolves a name to a resource, explains it, and adds its latest events.
+"""Answers `dwctl why NAME`: finds the resource with that name, explains its state, and adds its latest events.
 
-All nodes are queried first, so explanations reflect their current state and not the control group's records.
+All nodes are queried first. So an explanation reflects their current state, and not the possibly outdated records of
+the control Raft group.
 """
 
 from __future__ import annotations
@@ -240,7 +241,10 @@ def _explain_cluster(snapshot: ClusterSnapshot) -> Explanation:
 
 
 async def _goal_reasons(context: AdminContext, buckets: Sequence[BucketRow]) -> tuple[Reason, ...]:
-    """Explains the buckets' unmet survival goals. Violated goals come before those at risk."""
+    """Explains the buckets' unmet survival goals. A goal names the kind of failure that a bucket must survive.
+
+    Goals that are violated come before goals that are only at risk.
+    """
     assessments = await context.survival.assessor.check_goals(buckets)
     unmet = [(aim, assessment) for aim, assessment in assessments if assessment.state is not GoalState.KEPT]
     unmet.sort(key=lambda pair: pair[1].state is GoalState.AT_RISK)

@@ -1,4 +1,4 @@
-"""Looks up an object or a block in its shard, and says what it waits for."""
+"""Looks up an object or a block in its metadata shard, and explains its state for `dwctl why`."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from dwd.runtime.concurrency import for_each_concurrent
 SHARD_SECONDS = 4.0
 ASKED_AT_ONCE = 16
 BLOCKS_MAX = 256
-"""The number of an object's blocks that are checked. They cover at least its first gigabyte."""
+"""The most blocks of an object that are checked. They cover at least the object's first gigabyte."""
 REASONS_MAX = 12
 
 

@@ -1,4 +1,4 @@
-"""Explains why a node is unreachable, cannot write or may not lead."""
+"""Explains why a node is unreachable, cannot store data, or is not allowed to lead Raft groups."""
 
 from __future__ import annotations
 

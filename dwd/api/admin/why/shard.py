@@ -48,7 +48,10 @@ async def explain(context: AdminContext, snapshot: ClusterSnapshot, found: Group
 
 
 def explain_unsplit_shard(shard: ShardFacts, rules: Rules, median: Median, last: DecisionRow | None) -> Reason:
-    """Explains why a shard over its limit is not split. `last` is the latest sharding decision about the shard."""
+    """Explains why a shard is not split although it exceeds its size or load limit.
+
+    `last` is the latest decision of automatic sharding about this shard.
+    """
     about, number = f"shard {shard.group}, which is over its limit,", shard.group
     if rules.size_pressure(shard).share < 1 and median.spread in {Spread.SINGLE_KEY, Spread.MOVING}:
         return Reason(

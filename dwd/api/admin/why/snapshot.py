@@ -32,7 +32,10 @@ class NodeSnapshot:
     """The settings that have not taken effect on this node. `unapplied_why` gives the reason."""
     unapplied_why: str = ""
     autopilot: str = ""
-    """What autopilot waits for before it removes the node. Empty if the node is up or autopilot is off."""
+    """What autopilot, which removes dead nodes automatically, waits for before it removes this node.
+
+    It is empty if the node is up or autopilot is off.
+    """
 
 
 @frozen

@@ -71,9 +71,10 @@ class DocumentForm(Generic[Entry]):
 
 
 def _read_rows(fieldset: Fieldset, stored: Rows, posted: Mapping[str, str]) -> Iterator[Row]:
-    """Yields a fieldset's rows. A field that was not posted keeps its stored text.
+    """Yields a fieldset's rows. A text field that was not posted keeps its stored text.
 
-    The page disables fields that contain line breaks, because HTML inputs would strip them.
+    The page disables fields that contain line breaks, because HTML inputs would strip them. Browsers do not post
+    disabled fields.
     """
     for number, before in enumerate(fieldset.pad(stored)):
         row = tuple(

@@ -19,9 +19,10 @@ FORMS: Mapping[str, DocumentForm[Any]] = {"lifecycle": lifecycle.FORM, "cors": c
 
 
 async def summarize_document(kind: str, document: str) -> Values:
-    """Returns the template values for the card that summarizes a document on a bucket's settings page.
+    """Returns the template values that summarize one configuration on a bucket's settings page.
 
-    A document that cannot be parsed is shown as raw text.
+    `document` is the XML of the bucket's lifecycle rules, CORS rules or tags. If it cannot be parsed, it is shown as
+    raw text.
     """
     form = FORMS[kind]
     try:

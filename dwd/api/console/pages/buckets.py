@@ -1,7 +1,9 @@
 """The pages that list buckets, browse their keys as folders, and upload objects.
 
-Object keys go in the URL's query string, because browsers would normalize dots and slashes in its path. These pages do
-not refresh themselves, because each read would wake idle (hibernating) shards.
+Object keys go in the URL's query string, because browsers would normalize dots and slashes in its path.
+
+These pages do not refresh themselves. The Raft group of an idle metadata shard pauses its heartbeats (it hibernates),
+and each refresh would wake it.
 """
 
 from __future__ import annotations

@@ -14,7 +14,10 @@ from dwd.base.units import format_time
 
 
 def _get_bucket_and_key(view: View) -> dict[str, str]:
-    """Returns the bucket and key from the URL. A form cannot carry the key, because forms change line endings."""
+    """Returns the bucket and key from the URL.
+
+    The key is not sent in a form field, because browsers would change any line endings in it.
+    """
     if not view.arguments["key"]:
         raise InvalidArgument(
             "console.no_key", "the URL does not specify an object", hint="select an object in its bucket"

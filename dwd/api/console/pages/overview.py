@@ -1,6 +1,7 @@
-"""The overview page, which shows problems and next steps, traffic, capacity, redundancy and error budgets.
+"""The overview page, which shows problems and next steps, traffic, capacity, redundancy and SLO error budgets.
 
-Its data comes only from the nodes' memory and recorded history. Leaving it open does not wake hibernating shards.
+Its data comes only from the nodes' memory and recorded history. So leaving the page open does not wake idle metadata
+shards, whose Raft groups have paused their heartbeats.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ LISTED_MAX = 5
 EVENTS_MAX = 6
 TREND_SECONDS = 7 * DAY_SECONDS
 FORECAST_SECONDS_MAX = 3 * 365 * DAY_SECONDS
-"""The longest forecast shown. A week of data cannot predict further."""
+"""How far ahead the page predicts that the cluster will be full. A week of data cannot predict further."""
 
 _REQUESTS = {"metric": "dwd.gateway.requests", "read": "rate"}
 _FAILED = {**_REQUESTS, "where": [{"label": "status", "match": "=~", "value": "5.."}]}
@@ -38,7 +39,10 @@ async def _load_page(view: View) -> Values:
 
 
 async def _load_problems(view: View) -> Values:
-    """Loads the alerts and the cluster's own diagnosis, which is available before alerts fire and without a quorum."""
+    """Loads the alerts, and the explanation that `dwctl why cluster` gives.
+
+    That explanation is available before any alert fires, and even while the cluster has no quorum.
+    """
     status, listed = await asyncio.gather(view.look("Admin/ClusterStatus"), _try_read(view, "Alerts/ListAlerts"))
     why = await _try_read(view, "Jobs/Explain", id="cluster") if status.health != "healthy" else None
     alerts = [alert for alert in listed.alerts if alert.state != "pending"] if listed else []

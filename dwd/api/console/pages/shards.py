@@ -1,4 +1,4 @@
-"""The pages that show each shard's load, hot keys and forecast."""
+"""The pages that show each metadata shard's load, most requested keys and load forecast."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ async def _load_forecast(view: View) -> Values:
 
 
 def forecast_graph(forecast: Any, window_seconds: int, now_ms: int) -> Graph:
-    """Builds a graph of measured and forecast load, extended into the coming windows."""
+    """Builds a graph of a shard's measured and forecast load. The forecast has one point for each `window_seconds`."""
     past = [check for check in forecast.checks if check.unix_ms // 1_000 < now_ms // 1_000]
     coming = [now_ms + 1_000 * window_seconds * step for step in range(len(forecast.ahead) + 1)]
     measured = [*(check.actual for check in past), forecast.operations, *(None for _ in forecast.ahead)]

@@ -27,7 +27,7 @@ class Loss:
 
 @frozen
 class Domain:
-    """A region, zone, rack, node or device. `report` is its FailureDomain."""
+    """A region, zone, rack, node or device. `report` is the FailureDomain message that describes it."""
 
     report: Any
     loss: Loss
@@ -35,9 +35,10 @@ class Domain:
 
 
 def describe_loss(cost: Any) -> Loss:
-    """Describes a LossCost, the impact of losing a failure domain.
+    """Describes a LossCost message, which gives the impact of losing a failure domain.
 
-    If both data and quorums would survive, it shows the smaller of two margins: spare fragments and spare Raft votes.
+    If all data and all Raft quorums would survive, the result shows how much more could be lost. That is the number of
+    spare fragments or of spare Raft votes, whichever is smaller.
     """
     harms = ["data unreadable"] if cost.unreadable else []
     if cost.groups_stopped:

@@ -10,9 +10,9 @@ LINES_MAX = 6
 
 
 def build_trend_part(metric: str, *, by: str, combine: str, unit: Unit) -> Part:
-    """Returns a page part named `trend` that graphs a metric. Each point is the maximum of its step.
+    """Returns a page part named `trend` that graphs a metric. Each point is the maximum over its time interval.
 
-    The page must declare the `span` query parameter.
+    The page must declare the `span` query parameter, which selects the graph's time range.
     """
 
     async def load(view: View) -> Values:

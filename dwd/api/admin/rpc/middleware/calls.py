@@ -24,8 +24,8 @@ _TARGETS = ("name", "id", "job", "kind", "user", "node")
 def effect_of(method: str) -> Effect:
     """Returns the method's effect: the category, such as read or admin, that decides how calls are audited.
 
-    If a method declares no effect, one is inferred. A method that every role may call gets LOOK, which is not audited.
-    Any other method gets INSPECT if its name starts with Get, List or Show, and otherwise ADMIN.
+    If a method declares no effect, one is inferred. A method that every role may call gets LOOK, the category for
+    reading cluster state. Any other method gets INSPECT if its name starts with Get, List or Show, and otherwise ADMIN.
     """
     access = METHODS[PREFIX + method]
     if access.effect is not None:

@@ -1,7 +1,9 @@
 """Runs gRPC calls of the admin API through the middleware, for callers with certificates or tokens.
 
-Invariant: each call is reported to the middleware, for example for the audit log, only once. The node that receives the
-call from the client reports it. A node to which the call is forwarded does not.
+The middleware checks each call, and records it, for example in the audit log.
+
+Invariant: each call passes through the middleware only once. That happens on the node that receives the call from the
+client. A node to which the call is forwarded skips the middleware.
 """
 
 from __future__ import annotations
