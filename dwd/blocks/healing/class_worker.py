@@ -54,7 +54,7 @@ class _PageResult:
 
 
 class ClassWorker:
-    """Re-encodes the blocks whose storage class has changed, using the profile of the new class."""
+    """Re-encodes the blocks whose storage class has changed, using the erasure-coding profile of the new class."""
 
     name = "blocks.classes"
     idle_seconds = 15.0
@@ -74,7 +74,10 @@ class ClassWorker:
         )
 
     async def work(self) -> Progress:
-        """Processes one page of each shard that this node leads. Raises the first error once no shard has more work."""
+        """Processes one page of pending blocks in each shard that this node leads.
+
+        If a shard fails, the others are still processed. The first error is raised only if no shard has more work.
+        """
         groups = self._catalogue.groups()
         self._idle_groups.retain_only(groups)
         busy, errors = False, list[DwError]()
@@ -93,8 +96,8 @@ class ClassWorker:
     async def _process_page(self, group: GroupId) -> bool:
         """Converts the next page of pending blocks, and returns whether to run again soon.
 
-        Unreadable blocks stay pending. Re-encoded blocks are marked as done in the next run, which checks their class
-        again.
+        Unreadable blocks stay pending. A re-encoded block also stays pending until a later run, which checks its
+        storage class again and then marks it as done.
         """
         position, after = self._catalogue.position(group), self._after.get(group, FROM_THE_START)
         query = DueBlocks(after=after, limit=max(PAGE, 2 * self._small.size))

@@ -1,4 +1,4 @@
-"""Groups the healing components of a node that operators inspect and control."""
+"""Groups the parts of a node's block repair (healing) that operators inspect and control."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
 """Updates a bucket's auto-convert setting to match the `convert` option of a `bucket.profile` job.
 
-Background repair also converts blocks to new profiles, unless this setting is off. A job that is told not to convert
-existing blocks therefore turns the setting off, so that repair leaves those blocks alone too.
+That job changes the bucket's erasure-coding profile, and `convert` says whether it also re-encodes the existing blocks.
+Background repair would re-encode them too, unless the auto-convert setting is off. A job that must not convert existing
+blocks therefore turns the setting off.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from dwd.meta.jobs.kinds import RunningJob
 
 
 def list_warnings(meta: MetaClient, bucket: str, policy: Policy, *, convert: bool) -> tuple[str, ...]:
-    """Returns a warning for the job's plan if the job will change the bucket's auto-convert setting."""
+    """Returns a warning to show the operator if the job will change the bucket's auto-convert setting."""
     if is_auto(policy) and not convert:
         return (f"the bucket's {AUTO_CONVERT.name} is turned off: stored objects gain no protection from new devices",)
     if is_auto(policy) and _is_off(meta, bucket):

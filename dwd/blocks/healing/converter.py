@@ -1,4 +1,7 @@
-"""Re-encodes the blocks of buckets with the `auto` profile, within each device's repair rate limit.
+"""Re-encodes the blocks of buckets that use the `auto` erasure-coding profile, within the repair rate limits.
+
+The `auto` profile chooses a redundancy scheme from the cluster's devices, so its choice can change as devices are added
+or removed.
 
 Invariant: a block's metadata row changes only after every new fragment is on its assigned device and has been read
 back. Unlike a client write, a conversion never uses a substitute for a device that is down. A conversion during an
@@ -32,11 +35,17 @@ from dwd.runtime.concurrency import run_all
 
 AT_ONCE = 4
 BEGIN_SHARE = 0.1
-"""The initial share of a batch's time in which conversions may start. Blocks not started by then are requeued."""
+"""The first part of a repair batch's time, as a fraction, during which conversions may start.
+
+Blocks that have not started by then are requeued.
+"""
 FINISH_SHARE = 0.75
 """The share of a batch's time within which conversions must finish. The rest is left for other repairs."""
 DRAWS_MAX = 256
-"""The maximum number of new block ids to try in search of one whose assigned devices all accept data."""
+"""The maximum number of random block ids to try for a converted block.
+
+A block's id determines its devices, so ids are drawn until all of those devices accept data.
+"""
 SPACE_CHECK_SECONDS = 5.0
 FREE_SHARE_MIN = 0.1
 """The share of free space below which a device counts as nearly full. That space is left to clients."""
@@ -144,7 +153,7 @@ class Converter:
         )
 
     async def _choose_block_id(self, stored: Profile, scheme: Profile, layout: Layout) -> BlockId:
-        """Generates a block id that the layout maps to devices that are up and have space."""
+        """Generates a block id whose assigned devices are all up and have space."""
         nearly_full: Collection[DeviceId] = ()
         if stored.fragments <= len(layout.devices):  # otherwise the block cannot stay as it is
             if self._clock.monotonic() >= self._check_space_at:

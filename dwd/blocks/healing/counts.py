@@ -15,7 +15,10 @@ from dwd.blocks.placement.core.profiles import parse_scheme
 BUCKETS_MAX = 10_000
 """The maximum number of buckets for which loss tolerance is tracked."""
 EXPOSED_MAX = 10_000
-"""The maximum number of exposed blocks (degraded, and one failure from unreadable) whose exposure time is tracked."""
+"""The maximum number of exposed blocks whose exposure time is tracked.
+
+A block is exposed if it is degraded and one more failure would make it unreadable.
+"""
 
 
 @frozen
@@ -23,8 +26,8 @@ class HealthCounts:
     """The numbers of degraded and at-risk blocks.
 
     A `degraded` block has a fragment that is missing, unreachable, or on a substitute device. A block is `at_risk` if
-    losing one more node would make it unreadable. If the layout never tolerated the loss of a node, the test is the
-    loss of one more device.
+    losing one more node would make it unreadable. Some blocks are placed so that they could never survive the loss of a
+    node. Such a block is `at_risk` only if losing one more device would make it unreadable.
     """
 
     degraded: int = 0
@@ -33,11 +36,14 @@ class HealthCounts:
 
 @dataclass(slots=True, kw_only=True)
 class Protection:
-    """The actual failure tolerance of the stored blocks, which can differ from what their buckets' profiles promise."""
+    """The actual failure tolerance of the stored blocks.
+
+    It can differ from what the erasure-coding profiles of their buckets promise.
+    """
 
     single_copy_blocks: int = 0
     underprotected_blocks: int = 0
-    """Blocks that `auto` has yet to convert to a stronger profile."""
+    """Blocks that still await conversion to a stronger scheme, in buckets that use the `auto` profile."""
     unconverted_buckets: set[str] = field(default_factory=set)
     """Buckets that store single copies, although their profile has redundancy."""
     tolerances: set[tuple[int, int]] = field(default_factory=set)
@@ -60,11 +66,11 @@ class Amount:
 
 @dataclass(slots=True, kw_only=True)
 class WalkCounts:
-    """The block counts from scanning one or more shards.
+    """The block counts from a scan (walk) of one or more metadata shards.
 
     `todo` is the work that can be done now. `waiting` counts degraded blocks that cannot be repaired yet. `stranded`
-    counts healthy blocks that have nowhere to move from a leaving device. `outgoing` and `incoming` count the fragments
-    to move, by device.
+    counts healthy blocks that must leave a device that is being removed, but have nowhere to go. `outgoing` and
+    `incoming` count the fragments to move, by device.
     """
 
     blocks: int = 0

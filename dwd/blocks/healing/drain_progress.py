@@ -1,8 +1,11 @@
 """Counts the blocks that remain on given devices, to show a drain's progress and completion.
 
 The leader of each metadata shard counts that shard's blocks. In a large cluster the total is estimated from a sample.
-An estimate of zero is confirmed by a full count, so a result of zero is always exact. Counting is almost free once no
-block uses a layout that includes the devices.
+An estimate of zero is confirmed by a full count, so a result of zero is always exact.
+
+A layout is one version of the placement table. It hashes blocks into partitions, and gives each partition an ordered
+list of devices. A position in that list is a slot. Layouts without the given devices are skipped, so counting becomes
+almost free as the drain finishes.
 """
 
 from __future__ import annotations
@@ -24,7 +27,7 @@ from dwd.meta.core.shard.rows import ShardCounts
 PAGE = 1_000
 NOWHERE = 0xFF
 SAMPLE_ROWS = 100_000
-"""The approximate number of rows to sample for an estimate, over all shards."""
+"""The approximate number of block metadata rows to sample for an estimate, over all shards."""
 STRIDE_MAX = 1_021
 """The maximum step between sampled partitions. A larger step would sample too few partitions."""
 REPAIR_SAMPLE_ROWS = 5_000
@@ -112,7 +115,10 @@ async def _count_handed_off(
     rows_total: int,
     deadline: float,
 ) -> Remaining:
-    """Counts the blocks on `devices` among the rows that deviate from their layout, as with handed-off fragments."""
+    """Counts the blocks on `devices` among the blocks that are not stored as their layout says.
+
+    An example is a block with a handed-off fragment: one that was written to a substitute device.
+    """
     total, rows_read, after, more = Remaining(), 0, FROM_THE_START, True
     while more:
         page = await meta.read_group(group, RepairPage(after=after, limit=PAGE), deadline=deadline)
@@ -130,9 +136,10 @@ async def _count_handed_off(
 
 
 def encode_device_slots(layout: Layout, devices: Iterable[DeviceId]) -> tuple[bytes, ...]:
-    """Returns the devices' slots in each partition, encoded for `CountPlaced`.
+    """Returns the slots that the devices occupy in each partition, encoded for the `CountPlaced` query.
 
-    Element r has one byte per partition: the r-th slot that any of the devices occupies, or NOWHERE.
+    Element r of the result has one byte per partition. The byte is the r-th slot that any of the devices occupies in
+    that partition, or NOWHERE if they occupy fewer slots.
     """
     wanted = frozenset(devices)
     numbers = {number for number, device in enumerate(layout.devices) if device.device in wanted}

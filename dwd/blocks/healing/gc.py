@@ -39,7 +39,7 @@ from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 WAITING_MAX = 100_000
-"""The maximum number of partly deleted blocks for which the worker remembers the devices that have yet to answer.
+"""The maximum number of partly deleted blocks for which the worker remembers which devices have not confirmed.
 
 For any further block, the deletion is sent to all its devices again, which is harmless.
 """
@@ -47,9 +47,10 @@ IDLE_SECONDS_MAX = 60.0
 DELAY_MARGIN_SECONDS = 2.0
 """The time added to the deletion delay to allow for clock skew between leaders."""
 LATE_PUT_SECONDS = 5.0
-"""The delay before a leftover fragment is deleted a second time.
+"""The delay before a fragment of a failed write is deleted a second time.
 
-If an abandoned put completes within this time, its fragment is removed without waiting for the orphan sweep.
+The abandoned write may still complete after the first deletion. If it does so within this time, the second deletion
+removes the fragment. Otherwise the much slower sweep for orphaned fragments does.
 """
 ROUNDS_REMEMBERED_MAX = 64
 
@@ -62,14 +63,14 @@ _log = structlog.get_logger("dwd.blocks")
 @frozen
 class GcOptions:
     delay_seconds: float = 10.0
-    """How long an unreferenced block is kept, so that reads already in progress have time to pin it."""
+    """How long an unreferenced block is kept, so that running reads have time to pin it against deletion."""
     page: int = 256
     blocks_per_second: int = 2_000
     idle_seconds: float = 5.0
 
 
 class GcWorker:
-    """Deletes the fragments, and then the rows, of unreferenced blocks in the shards that this node leads.
+    """Deletes the fragments, and then the metadata rows, of unreferenced blocks in the shards that this node leads.
 
     A row is kept until every device that may hold one of its fragments has confirmed the deletion or is declared lost.
     Devices that have confirmed are not asked again.
@@ -95,15 +96,15 @@ class GcWorker:
         self._options = options or GcOptions()
         self._after: dict[GroupId, BlockId] = {}
         self._rests_until: dict[GroupId, float] = {}
-        """When each group may start its next pass while other groups are still busy."""
+        """When each shard may start its next pass while other shards are still busy."""
         self._idle_groups = IdleGroups()
         self._seen: dict[GroupId, tuple[LogIndex, float]] = {}
-        """Each group's log position, and when this worker first saw it."""
+        """Each shard's Raft log position, and when this worker first saw that position."""
         self._waiting: dict[BlockId, set[DeviceId]] = {}
         self._deletes = IsolatedSteps[DeviceId](tasks)
         self._failing_until: dict[DeviceId, float] = {}
         self._passes: dict[GroupId, tuple[Stamp, Stamp]] = {}
-        """The cutoffs of each group's previous and current pass. A pass covers blocks released before its cutoff."""
+        """The cutoff times of each shard's previous and current pass. A pass covers blocks unreferenced by then."""
         rate = self._options.blocks_per_second
         self._rows = TokenBucket(clock, rate=rate, burst=max(rate, self._options.page))
         self._idle_seconds = self._options.idle_seconds
@@ -187,9 +188,9 @@ class GcWorker:
         )
 
     def _waits_for_failing_device(self, group: GroupId, row: GcRow) -> bool:
-        """Returns whether to skip a row because one of its devices still fails to delete.
+        """Returns whether to skip a block because a deletion recently failed on one of its devices.
 
-        This applies only to rows that an earlier pass processed, and for which `_waiting` had no room.
+        This applies only if `_waiting` is full and does not track the block, although an earlier pass processed it.
         """
         if len(self._waiting) < WAITING_MAX or row.stored.block in self._waiting or row.since >= self._passes[group][0]:
             return False
@@ -200,7 +201,7 @@ class GcWorker:
         return any(now < self._failing_until.get(device, now) for device in devices or ())
 
     def _is_past_deletion_delay(self, group: GroupId, now: float) -> bool:
-        """Returns whether the group has been unchanged for longer than the deletion delay.
+        """Returns whether the shard has been unchanged for longer than the deletion delay.
 
         All of its unreferenced blocks are then old enough to delete.
         """
@@ -240,7 +241,10 @@ class GcWorker:
         return tuple(block for block, left_over in pending_devices.items() if not left_over), bool(answered)
 
     def _find_holders(self, row: StoredBlock) -> dict[DeviceId, set[int]] | None:
-        """Returns the devices that may hold fragments, substitutes included, or None if the layout is unknown here."""
+        """Returns the fragment indexes that each device may hold for the block, substitute devices included.
+
+        Returns None if this node does not have the placement table (layout) that the block uses.
+        """
         layout = self._topology.layout_of(row.layout_epoch)
         if layout is None:
             return None
@@ -264,8 +268,8 @@ class GcWorker:
 class LeftoverWorker:
     """Deletes the fragments that this node's failed and hedged writes left on devices.
 
-    Each fragment is deleted twice, LATE_PUT_SECONDS apart, because a delete uses a different stream and can overtake
-    the abandoned put. This is best effort: the orphan sweep removes whatever remains.
+    Each fragment is deleted twice, LATE_PUT_SECONDS apart. A delete travels on a different network stream, so it can
+    overtake the abandoned write. This is best effort: the sweep for orphaned fragments removes whatever remains.
     """
 
     name = "blocks.leftovers"

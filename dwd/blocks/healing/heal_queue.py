@@ -65,13 +65,16 @@ class DeferredRepair:
 
 
 class HealQueue:
-    """Holds queued repairs, and failed ones that are deferred in `parked`. Use it from a single event loop."""
+    """Holds the queued repairs. Use it from a single event loop.
+
+    A repair that failed is deferred: it waits in `parked` until its retry is due.
+    """
 
     def __init__(self, clock: Clock, on_offer: Callable[[], None] | None = None) -> None:
         self._clock = clock
         self._items: dict[BlockId, Item] = {}
         self._subqueues: dict[tuple[int, int], dict[tuple[GroupId, DeviceId | None], dict[BlockId, Item]]] = {}
-        """The same items in subqueues, by rank and then by shard and target. The next subqueue to serve comes first."""
+        """The queued items, by rank and then by shard and target device. The next subqueue to serve comes first."""
         self._working: set[BlockId] = set()
         self.parked: dict[BlockId, DeferredRepair] = {}
         self.overflowed: dict[GroupId, set[Urgency]] = {}
@@ -135,10 +138,11 @@ class HealQueue:
         return any(rank[0] == Urgency.EXPOSED for rank in self._subqueues)
 
     def take(self, busy: Container[DeviceId | None] = ()) -> list[Item]:
-        """Removes and returns the most urgent batch for one shard and one target that is not `busy`.
+        """Removes and returns the most urgent batch of blocks that share a shard and a target device.
 
-        Subqueues of equal rank are served round-robin. While exposed blocks are queued, only those are returned. Each
-        item counts as in progress until `mark_done` is called.
+        Target devices in `busy` are skipped. Subqueues of equal rank are served round-robin. While any queued block is
+        one failure from unreadable, only such blocks are returned. Each item counts as in progress until `mark_done` is
+        called.
         """
         ranks = sorted(rank for rank in self._subqueues if not (self.moves_held and rank[0] == Urgency.MOVE))
         for rank in [rank for rank in ranks if rank[0] == Urgency.EXPOSED] or ranks:

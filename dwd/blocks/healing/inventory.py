@@ -1,10 +1,10 @@
-"""Tracks which redundancy schemes each bucket uses, in the shards that this node leads.
+"""Tracks which redundancy schemes each bucket uses, in the metadata shards that this node leads.
 
 Each shard counts its blocks by bucket and scheme. This module reads only those counters, never individual blocks.
 Blocks whose scheme is weaker than their bucket requires are *candidates* for conversion.
 
-The counters ignore storage classes, and a block's class may allow the weaker scheme. A background scan of the blocks
-finds such candidates and marks them as *exempt*.
+The counters ignore storage classes, so a candidate may be a false alarm: its storage class may allow the weaker scheme.
+A background scan of the blocks finds such candidates and marks them as *exempt*.
 """
 
 from __future__ import annotations
@@ -33,7 +33,10 @@ A shard with many buckets is therefore read less often.
 """
 
 Candidate = tuple[str, str, str]
-"""A possible conversion, as (bucket, current scheme, the stronger scheme that the `auto` profile chooses)."""
+"""A possible conversion, as (bucket, current scheme, stronger scheme).
+
+The stronger scheme is the one that the `auto` profile, which adapts redundancy to the cluster, now chooses.
+"""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -102,7 +105,7 @@ class Inventory:
             await self._passes.add_note(name, _Exemptions(candidates=tuple(sorted(candidates))))
 
     def get(self, group: GroupId) -> ShardInventory:
-        """Returns the shard's inventory, computed from its last counters and the current layout and policies."""
+        """Returns the shard's inventory, computed from its last counters and the current devices and policies."""
         reading = self._readings.get(group)
         if reading is None:
             return ShardInventory()

@@ -59,10 +59,10 @@ _log = structlog.get_logger("dwd.blocks")
 
 
 class BlockOwner(Protocol):
-    """Runs linearizable reads on the shards that currently own the keys."""
+    """Runs linearizable reads on the metadata shards that currently own the keys of the blocks' objects."""
 
     async def rows(self, blocks: Sequence[tuple[BlockId, Owner]], *, deadline: float) -> Mapping[BlockId, StoredBlock]:
-        """Returns the rows of the blocks that exist, including those in a list leased by an upload.
+        """Returns the metadata rows of the blocks that exist, including blocks listed by an upload in progress.
 
         Raises if any owning shard does not respond or cannot be determined.
         """
@@ -105,9 +105,9 @@ class OrphanOptions:
     page: int = 256
     idle_seconds: float = 30.0
     fragments_per_day: int = 500_000
-    """The maximum number of fragments checked per day, because each check costs a seek.
+    """The maximum number of fragments checked per day, because each check costs a disk seek.
 
-    A pass can therefore take days. Unreferenced fragments do not count toward the limit.
+    A pass over a device can therefore take days. Unreferenced fragments do not count toward the limit.
     """
 
 
@@ -115,7 +115,8 @@ class OrphanOptions:
 class _Suspects:
     """The fragment copies that a first check found unreferenced, saved for the second check.
 
-    The copies lie among the `span` fragments that follow `after`. `shard_ms` is the shard time of the first check.
+    The copies lie among the `span` fragments that follow the key `after`. `shard_ms` is the time of the first check,
+    according to the shards' Raft logs.
     """
 
     after: FragmentKey
@@ -148,7 +149,7 @@ class OrphanWorker:
         fragments that the rows list.
         """
         self.noted = 0
-        """The approximate number of suspected copies that await their second check."""
+        """The approximate number of fragment copies that were found unreferenced once and await a second check."""
         self._local, self._owner, self._topology, self._clock = local, owner, topology, clock
         self._fragments, self._options = fragments, options or OrphanOptions()
         self._passes, self._steps = passes or Passes(clock), IsolatedSteps[DeviceId](tasks)
@@ -202,7 +203,7 @@ class OrphanWorker:
     async def _remove_confirmed_orphans(self, device: SweptDevice, suspects: _Suspects) -> None:
         """Checks the suspected copies a second time, and removes the copies that are now proven to be unreferenced.
 
-        Copies that lack proof are recorded as suspects again by the next pass.
+        Any other copy is kept. If it is still unreferenced, the next pass records it as a suspect again.
         """
         suspected = dict(zip(decode_keys(memoryview(suspects.keys)), suspects.copies, strict=True))
         page = await self._read_page(device, suspects.after, suspects.span)

@@ -81,14 +81,17 @@ class Presence:
         return min((due_at - now for due_at in self._retry_at.values() if due_at > now), default=math.inf)
 
     def asked(self, group: GroupId, devices: Mapping[DeviceId, int], *, age_seconds: float = 0.0) -> None:
-        """Records that all of the group's rows were checked against these devices `age_seconds` ago."""
+        """Records that all of the shard's blocks were checked against these devices `age_seconds` ago."""
         checked_at = self._clock.monotonic() - age_seconds
         self._last_checks.setdefault(group, {}).update(
             {device: (up_ms, checked_at) for device, up_ms in devices.items()}
         )
 
     async def check(self, group: GroupId, page: Sequence[OwnedBlock], devices: dict[DeviceId, int]) -> list[OwnedBlock]:
-        """Checks a page of blocks, and returns the updated rows. Removes unresponsive devices from `devices`."""
+        """Checks that the devices hold a page of blocks, and returns the blocks whose metadata rows were changed.
+
+        Removes unresponsive devices from `devices`.
+        """
         changed = {owned.stored.block: owned for owned in await self._mark_missing(group, page, devices)}
         if self._salvager is not None:
             rows = [changed.get(owned.stored.block, owned) for owned in page]
@@ -141,7 +144,7 @@ class Presence:
     async def _commit_missing(
         self, group: GroupId, degraded: Sequence[tuple[OwnedBlock, StoredBlock]]
     ) -> list[OwnedBlock]:
-        """Commits the new rows, and returns the blocks that were not changed concurrently."""
+        """Commits the new rows, and returns the updated blocks. Blocks changed or deleted meanwhile are left out."""
         updates = [UpdateBlock(old=owned.stored, new=new) for owned, new in degraded]
         errors = await update_rows(self._catalogue, group, updates, deadline=self._clock.monotonic() + ASK_SECONDS)
         for error in errors:

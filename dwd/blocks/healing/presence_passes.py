@@ -1,6 +1,6 @@
-"""Schedules the scans of large shards for missing fragments, and saves their progress across restarts.
+"""Schedules the scans that check a large metadata shard's blocks for missing fragments.
 
-See `dwd.blocks.healing.presence`.
+The progress of each scan is saved, so it resumes after a restart. `dwd.blocks.healing.presence` does the checking.
 """
 
 from __future__ import annotations
@@ -33,9 +33,9 @@ class PresencePasses:
         self._rest_until = {group: until for group, until in self._rest_until.items() if group in groups}
 
     async def resume(self, walk: Walk) -> Walk | None:
-        """Prepares `walk` to start or continue the shard's pass, by setting its cursor and the devices to check.
+        """Prepares the metadata scan `walk` to start or continue the shard's pass. Returns None if no pass is due.
 
-        Returns None if no pass is due.
+        It sets the scan's cursor and the devices to check, and returns `walk`.
         """
         group, last = walk.group, await self._passes.read(_pass_name(walk))
         if group not in self._rest_until:
