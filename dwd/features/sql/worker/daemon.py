@@ -1,6 +1,6 @@
-"""The worker's client for the daemon. Every call blocks and is thread-safe.
+"""Lets a SQL worker process request data from the daemon and send results to it. Every call blocks and is thread-safe.
 
-A rejected request gets no reply: the daemon fails the query and kills the worker.
+If the daemon rejects a request, it sends no reply. It fails the query and kills the worker instead.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Configures DuckDB so that a query can access only the files and tables that were bound for it.
+"""Configures DuckDB so that a query can access only the files and tables that were registered for that query.
 
 Source: duckdb.org, "Securing DuckDB".
 """

@@ -80,7 +80,8 @@ def _run(query: Query, compiled: Compiled) -> str:
 def require_query(connection: duckdb.DuckDBPyConnection, text: str) -> None:
     """Rejects anything but one SELECT.
 
-    This backs up the guard: DuckDB only binds a query, but runs any other statement immediately.
+    This is a second line of defense after `dwd.features.sql.guard`. It matters because DuckDB's `sql()` merely prepares
+    a SELECT, but runs any other statement immediately.
     """
     kinds = [statement.type for statement in connection.extract_statements(text)]
     if kinds != [StatementType.SELECT]:

@@ -54,14 +54,17 @@ _BY_WORDS = (
     (re.compile(r"Function with name|^No function matches|^Could not choose a best"), Failure.NO_SUCH_FUNCTION),
 )
 _OF_A_FILE = re.compile(rf"{SCHEME}://|Parquet|TProtocolException|^CSV Error")
-"""Matches file reader errors, which DuckDB reports as invalid input just like function errors."""
+"""Matches the errors of DuckDB's file readers.
+
+They must be recognized by their text, because DuckDB reports both them and function errors as "invalid input".
+"""
 _LAST_NAME = re.compile(r'"(?:[^"]*\.)?([^"]+)"')
 """Matches a name in double quotes, and captures it without its table qualifier."""
 _FAILED_CHECK = re.compile(r"""Could not convert string ['"]#(range|data): ([^'"]+)""")
-"""Matches the error from a runtime check that the PostgreSQL translation adds to a query.
+"""Matches the error from a runtime check that is added to a query when it is translated from PostgreSQL's dialect.
 
-Such a check fails by casting its message, instead of calling error(). DuckDB does not move calls of error(), and does
-not let a window function use them.
+Such a check fails by casting its message to a type that it does not fit. It avoids DuckDB's error() function, because
+DuckDB does not move calls of error() within a query, and does not let a window function use them.
 """
 _LOCKED = frozenset({"permission", "extension autoloading", "missing extension", "invalid configuration"})
 _CODING_ERRORS = (ImportError, AttributeError, NameError)
@@ -91,7 +94,8 @@ def translate_failure(error: Exception, limits: Limits) -> tuple[DwError, str]:
 def add_column_hint(error: DwError, text: str, columns: Iterable[str]) -> DwError:
     """Adds a hint to a sql.no_such_column error, such as the closest column name.
 
-    `columns` lists all columns of the query's system tables, because DuckDB suggests only the columns that are scanned.
+    `columns` lists all columns of the query's system tables. DuckDB's own suggestions are incomplete, because it knows
+    only the columns that the query scans.
     """
     message, _, candidates = error.message.partition("\n")
     name, offset = "".join(_LAST_NAME.findall(message)[-1:]), position(error)

@@ -1,9 +1,9 @@
-"""Confines a worker with Landlock, a Linux sandbox that needs no privileges. It blocks access to files, TCP and other
-processes.
+"""Confines a SQL worker process with Landlock, a Linux sandbox that needs no privileges.
 
-It is what protects the node's keys and data from a worker when both belong to the same user.
+Landlock blocks access to files, TCP and other processes. If the worker runs as the same Unix user as the daemon, this
+is what keeps it away from the node's keys and data.
 
-Source: landlock(7). The numbers of its system calls are the same on all processors.
+Source: landlock(7). The numbers of Landlock's system calls are the same on all CPU architectures.
 """
 
 from __future__ import annotations
@@ -50,7 +50,8 @@ def confine_to_working_directory() -> None:
 def _allow(ruleset: int, path: str, rights: int) -> None:
     """Grants `rights` beneath `path`.
 
-    The descriptor stays open, or the kernel could recreate a /proc file that the rule would no longer match.
+    The descriptor for `path` is deliberately left open. If it were closed, the kernel could recreate a file in /proc as
+    a new inode, and the rule would no longer match that file.
     """
     call("syscall", _ADD_RULE, ruleset, _PATH_BENEATH, struct.pack("=Qi", rights, os.open(path, os.O_PATH)), 0)
 

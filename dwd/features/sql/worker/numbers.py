@@ -15,7 +15,10 @@ from dwd.features.sql.core.statements import Value
 
 
 def require_exact(connection: duckdb.DuckDBPyConnection, values: Mapping[str, Value]) -> None:
-    """Round-trips at-risk values through DuckDB. Raises sql.invalid_parameter if any is rounded."""
+    """Raises sql.invalid_parameter if DuckDB would round a parameter's value.
+
+    To find out, it passes each decimal and each list of mixed number types through DuckDB, and compares the result.
+    """
     for name, value in values.items():
         given = list(_flatten(value))
         kinds = set(map(type, given))

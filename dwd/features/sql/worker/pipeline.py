@@ -33,9 +33,12 @@ _SAMPLE = Statement(text="SELECT count(*), sum((a * 2)::BIGINT) FROM read('bucke
 
 
 class WorkerState:
-    """The state that a worker starts with. The template process builds it once, and each fork gets its own copy.
+    """The state that a worker starts with.
 
-    Hazard: it must hold no thread, key or random seed, because every worker would inherit them.
+    It is built once by the template process, from which all workers are forked. Each worker gets its own copy.
+
+    Hazard: it must hold no thread, because a thread does not survive a fork. It must hold no key or random seed,
+    because all workers would share the same one.
     """
 
     def __init__(self) -> None:
@@ -70,7 +73,11 @@ def serve_one_query(state: WorkerState, protections: frozenset[Protection]) -> N
 
 
 def _warm_up(connection: duckdb.DuckDBPyConnection) -> None:
-    """Runs a sample query while idle, to trigger the copy-on-write faults that every query causes."""
+    """Runs a sample query while the worker is idle.
+
+    A newly forked process takes copy-on-write page faults in its first query. The sample takes them early, so that the
+    real query starts faster.
+    """
     detect_injections(_SAMPLE)
     check(_SAMPLE, Catalogue())
     connection.execute("SELECT count(*), sum(n * 2) FROM range(2) t(n) WHERE n::VARCHAR < ?", ["1"]).to_arrow_table()

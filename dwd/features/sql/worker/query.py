@@ -1,4 +1,4 @@
-"""Defines the state that the steps of a worker's pipeline share."""
+"""Defines the state that a SQL worker process uses while it checks, compiles and runs its query."""
 
 from __future__ import annotations
 

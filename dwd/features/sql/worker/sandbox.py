@@ -34,8 +34,9 @@ THREADS_MAX = 1024
 UNTOUCHED_BYTES = 2 * GIB
 """The allowance for memory that is mapped but never used, such as thread stacks and allocator reserves."""
 FIRST_USER = 0x7000_0000
-"""The base of the workers' user IDs: a worker's ID is this value plus its pid. Distributions and container runtimes do
-not use that range.
+"""The base of the workers' Unix user IDs. A worker's user ID is this value plus its pid.
+
+Linux distributions and container runtimes do not use that range.
 """
 NOBODY = 65534
 
@@ -155,7 +156,10 @@ def _lower_priority() -> None:
 
 
 def _become_own_user() -> None:
-    """Switches to a per-worker user, or to nobody if a container has too few user IDs. Requires root."""
+    """Switches to a Unix user ID that is unique to this worker. Requires root.
+
+    If a container provides too few user IDs for that, it switches to the user `nobody`.
+    """
     os.setgroups([])
     user = NOBODY
     with suppress(OSError):

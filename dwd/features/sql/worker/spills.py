@@ -59,7 +59,11 @@ class Spills(AbstractFileSystem):  # type: ignore[misc]
         return path in self._sizes
 
     def ls(self, *_: Any, **__: Any) -> list[str]:
-        """Returns an empty list. DuckDB lists the directory only to clear it, and the template process clears it."""
+        """Returns an empty list.
+
+        DuckDB lists the directory only to delete its files. That is unnecessary, because the template process removes
+        the directory when the worker ends.
+        """
         return []
 
     def size(self, path: str) -> int:

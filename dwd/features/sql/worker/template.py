@@ -1,6 +1,8 @@
-"""Runs the template process, a fork server that starts, kills and cleans up workers for the daemon.
+"""Runs the template process, a fork server that starts, kills and cleans up SQL worker processes for the daemon.
 
-Invariants: it never sees a query or its data. It has one thread, so it is safe to fork.
+Invariants:
+* The template never sees a query or its data, so a worker cannot inherit another query's data.
+* The template has only one thread, so it can fork safely.
 """
 
 from __future__ import annotations

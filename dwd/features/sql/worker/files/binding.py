@@ -33,10 +33,9 @@ def options_hint(checked: Checked) -> str:
 
 
 def bind_files(query: Query, checked: Checked) -> bool:
-    """Finds the statement's files and creates their views, inferring the columns from a sample of the files. Returns
-    whether a sample may have omitted some files.
+    """Finds the statement's files and creates their views. Raises sql.invalid_read or sql.invalid_file.
 
-    Raises sql.invalid_read, sql.invalid_file.
+    The columns of each view are inferred from a sample of its files. Returns whether any sample may have omitted files.
     """
     named = [
         Read(

@@ -1,8 +1,10 @@
-"""Decompresses CSV and JSON files. DuckDB is not used for this, because it skips gzip checksums and accepts truncated
-streams.
+"""Decompresses CSV and JSON files.
+
+DuckDB is not used for this, because it skips gzip checksums and accepts truncated streams.
 
 Hazard: a plain gzip or zstd file that is cut exactly between two members or frames is still valid, so that truncation
-goes undetected. Files written by bgzip and pzstd show where they must end, so they are checked for it.
+goes undetected. In files written by bgzip or pzstd, a block shows whether more must follow, so their truncation is
+detected.
 """
 
 from __future__ import annotations

@@ -56,7 +56,7 @@ class Conversion:
     def build_readable_condition(self) -> Expression:
         """Builds the SQL condition that selects the rows to keep under the `ignore_errors` option.
 
-        A value that would fit a wider type than the inferred one counts as readable.
+        If the column's type was inferred, a row is also kept if its value would fit a wider type.
         """
         if self.type == VARCHAR or (self.notation and self.notation.doubt):
             return expression(value=True)
@@ -141,7 +141,7 @@ def _for_each(batch: Sequence[Conversion], convert: Callable[[Conversion], Expre
 
 
 def notations_for(kind: DuckDBPyType, numbers: Sequence[Notation], temporal: Sequence[Notation]) -> Sequence[Notation]:
-    """Returns the notations that a column of a declared type may have."""
+    """Returns the notations, such as date or number formats, in which values of the declared type may be written."""
     return numbers if kind.id in _NUMERIC else temporal if _has_date(kind) else ()
 
 
