@@ -49,9 +49,10 @@ def keys_in_environment(environment: Mapping[str, str]) -> AwsKeys | None:
 
 
 def keys_in_profile(credentials: str, config: str, profile: str) -> AwsKeys:
-    """Returns a profile's keys from the texts of the two files. Pass "" for a missing file.
+    """Returns a profile's keys from the texts of the credentials and config files. Pass "" for a missing file.
 
-    Raises NotFound aws.no_such_profile; InvalidArgument aws.profile (unreadable, or its keys are made by a program).
+    Raises NotFound aws.no_such_profile. Raises InvalidArgument aws.profile if a file cannot be parsed, or if the
+    profile has no stored keys.
     """
     settings = {**_parse_section(config, _config_name(profile)), **_parse_section(credentials, profile)}
     if not settings:

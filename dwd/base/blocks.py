@@ -1,6 +1,7 @@
 """Defines the metadata of a block, the unit in which object data is split into fragments and stored.
 
-A metadata shard stores one table row for each block. The block store uses that row to find the block's fragments.
+Object metadata is divided into shards, each of which is a Raft group. A shard stores one table row for each of its
+blocks. The block store uses that row to find the block's fragments.
 """
 
 from __future__ import annotations
@@ -9,15 +10,21 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId, LayoutEpoch
 
 PLACEMENT_FIRST = 8
-"""The offset of the 16 placement bits in a block ID. They occupy bytes 8 and 9, big-endian."""
+"""The offset in a block ID of the 16 random bits that decide which devices store the block.
+
+They occupy bytes 8 and 9, big-endian.
+"""
 UNNAMED = BlockId(b"")
 DEPOT_MARK = "depot-"
-"""The profile prefix of blocks in a remote tier (dwd.blocks.placement.core.remote_tiers)."""
+"""The prefix of `StoredBlock.profile` for blocks in a remote tier, which is storage outside the cluster.
+
+See `dwd.blocks.placement.core.remote_tiers`.
+"""
 
 
 @frozen
 class Handoff:
-    """Records that fragment `index` is stored on `device` instead of the device that the layout assigns."""
+    """Records that fragment `index` is stored on `device`, instead of the device that the cluster's layout assigns."""
 
     index: int
     device: DeviceId
@@ -25,11 +32,12 @@ class Handoff:
 
 @frozen
 class StoredBlock:
-    """The metadata row of a block. A block exists only if it has one.
+    """The metadata of a block, as its shard stores it. Without this record, the block does not exist.
 
-    `profile` is the scheme actually used, such as "rs-4-2". `length` and `crc32c` describe the bytes encoded into
-    fragments. `missing` lists the indexes of fragments not yet stored. `wanted` is the intended scheme if too few
-    devices were up for it, and otherwise empty.
+    `profile` is the redundancy scheme actually used, such as "rs-4-2" for Reed-Solomon with 4 data and 2 parity
+    fragments. `length` and `crc32c` describe the bytes encoded into fragments. `missing` lists the indexes of fragments
+    not yet stored. If too few devices were up for the intended scheme, `wanted` names that scheme. Otherwise it is
+    empty.
     """
 
     block: BlockId
@@ -42,7 +50,7 @@ class StoredBlock:
     plain: int = 0
     """The length before compression and encryption, or 0 if `packing` is 0."""
     packing: int = 0
-    """How the object's bytes were transformed (dwd.objects.core.packing). 0 means unchanged."""
+    """How the object's bytes were compressed or encrypted (`dwd.objects.core.packing`). 0 means unchanged."""
     wanted: str = ""
 
     @property
@@ -63,9 +71,10 @@ class StoredBlock:
 
 @frozen
 class BundleMember:
-    """The location of a small object in a bundle, which is a block that several objects share. `start` is its offset.
+    """The location of a small object in a bundle, which is a block that several objects share.
 
-    The other fields mean what they do in `StoredBlock`. `block` is the member's ID, empty until its shard stores it.
+    `start` is the object's offset in the bundle. `block` is the object's own block ID, which is empty until its shard
+    has recorded the object. The other fields mean what they do in `StoredBlock`.
     """
 
     block: BlockId = UNNAMED
@@ -87,13 +96,13 @@ def is_remote_tier_profile(profile: str) -> bool:
 
 
 def get_placement_bits(block: BlockId) -> int:
-    """The 16 placement bits of a block id."""
+    """Returns the 16 bits of a block ID that decide which devices store the block."""
     return int.from_bytes(block[PLACEMENT_FIRST : PLACEMENT_FIRST + 2])
 
 
 @frozen
 class Owner:
-    """The object that a block belongs to. It is stored with each fragment, so that volumes are self-describing."""
+    """The object that a block belongs to. It is stored with each fragment, so that the fragment names its object."""
 
     bucket: str
     key: str

@@ -8,7 +8,10 @@ from collections.abc import Mapping
 CONTEXT_VARIABLE = "DWCTL_CLUSTER"
 """Names the cluster that dwctl talks to."""
 STALE = ("AWS_PROFILE", "AWS_SESSION_TOKEN", "AWS_ENDPOINT_URL_S3")
-"""Variables that may be left over from another account. They would override dwd's or invalidate the signature."""
+"""The variables to unset, because they may be left over from another AWS account.
+
+They would override the variables that dwd sets, or make request signatures invalid.
+"""
 
 
 def s3_variables(s3: Mapping[str, str]) -> dict[str, str]:

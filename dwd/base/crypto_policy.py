@@ -51,7 +51,7 @@ class Algorithm:
     spelled: tuple[str, ...] = ()
     """The lowercase identifiers by which Python code refers to the algorithm."""
     only_in: tuple[str, ...] = ()
-    """The only modules that may use it for security although `protects` is false."""
+    """For an algorithm with `protects=False`: the modules that may still use it for security, as an exception."""
 
 
 _OPENSSL, _CRYPTOGRAPHY = (Library.OPENSSL,), (Library.CRYPTOGRAPHY,)

@@ -18,9 +18,9 @@ FieldValue = str | int | float | bool
 
 
 class DwError(Exception):
-    """Base of all errors raised on purpose.
+    """The base class of all errors that dwd raises on purpose.
 
-    `fields` are typed facts for machines (ids, limits); they travel over gRPC with the code.
+    `fields` holds machine-readable details, such as IDs and limits. They are sent over gRPC together with the code.
     """
 
     retryable: ClassVar[bool] = False
@@ -54,7 +54,7 @@ class AlreadyExists(DwError):
 
 
 class Conflict(DwError):
-    """The thing changed meanwhile, or a precondition (If-Match, compare-and-swap) does not hold."""
+    """The resource was changed concurrently, or a precondition (If-Match, compare-and-swap) does not hold."""
 
 
 class Unauthenticated(DwError):
@@ -73,7 +73,7 @@ class SafetyRefused(DwError):
 
 
 class Busy(DwError):
-    """A named limit is reached. Nothing was changed; try again after a pause."""
+    """A limit, which the error names, is reached. Nothing was changed; try again after a pause."""
 
     retryable = True
 
@@ -85,7 +85,7 @@ class Unavailable(DwError):
 
 
 class NotLeader(Unavailable):
-    """This replica does not lead the group. `fields["leader_node"]` names who does, 0 if not known."""
+    """This replica is not the leader of its Raft group. `leader_node` is the leader's node ID, or 0 if unknown."""
 
     @property
     def leader_node(self) -> int:
@@ -93,13 +93,17 @@ class NotLeader(Unavailable):
 
 
 class WrongShard(Unavailable):
-    """The shard was split or merged. The shard map names the new owners of its keys, or soon will."""
+    """The request went to a metadata shard that no longer owns the key, because shards were split or merged.
+
+    The shard map names the key's new owner, or soon will.
+    """
 
 
 class OutcomeUnknown(DwError):
     """The deadline passed or the connection broke after the request was sent: it may or may not take effect.
 
-    Safe to retry only for requests that are idempotent or carry a session sequence.
+    A retry is safe only if the request is idempotent, or has a Raft session sequence number that lets the receiver
+    detect duplicates.
     """
 
     retryable = True
@@ -171,4 +175,4 @@ KINDS: dict[str, type[DwError]] = {
         VersionRefused,
     )
 }
-"""The error classes that can be sent over RPC, by wire name. InvariantViolation is never sent as such."""
+"""The error classes that can be sent over RPC, by wire name. An InvariantViolation is sent as a plain DwError."""

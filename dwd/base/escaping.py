@@ -69,9 +69,11 @@ def has_controls(text: str) -> bool:
 
 
 def quote_for_shell(value: object) -> str:
-    """Quotes a key or a path for a command that a person will paste.
+    """Quotes a key or a path for a shell command that a person will paste.
 
-    Source: POSIX.1-2024, "Dollar-Single-Quotes", which carry the characters that cannot be shown.
+    Text with invisible characters is written as `$'...'` with octal escapes.
+
+    Source: POSIX.1-2024, "Dollar-Single-Quotes".
     """
     text = str(value)
     if escape_invisible(text) == text:
@@ -85,7 +87,10 @@ def _escape_octal(character: str) -> str:
 
 
 def escape_unencodable(stream: object) -> None:
-    """Reconfigures a stream to escape what it cannot encode. An ASCII stream that is no terminal becomes UTF-8."""
+    """Reconfigures a text stream to escape the characters that its encoding lacks.
+
+    An ASCII stream that is not a terminal is switched to UTF-8.
+    """
     if isinstance(stream, io.TextIOWrapper) and (name := codecs.lookup(stream.encoding).name) != "utf-8":
         stream.reconfigure(
             encoding="utf-8" if name == "ascii" and not stream.isatty() else name, errors="backslashreplace"

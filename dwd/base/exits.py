@@ -37,7 +37,7 @@ _BY_KIND: tuple[tuple[type[errors.DwError], Exit], ...] = (
 
 
 def exit_code(error: errors.DwError) -> Exit:
-    """The exit code for `error`; kinds without one of their own exit FAILED."""
+    """Returns the exit code for the error's class, or FAILED if that class has no specific code."""
     for kind, code in _BY_KIND:
         if isinstance(error, kind):
             return code

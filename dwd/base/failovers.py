@@ -1,4 +1,7 @@
-"""The record of a failover, as the federation config stores it."""
+"""Types that record a failover, which moves clients from one region to another, and classify network partitions.
+
+The records are stored in the configuration that all regions share (`dwd.base.regions.FederationConfig`).
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,10 @@ class FailoverKind(StrEnum):
 
     PLANNED = "planned"
     BACK = "back"
-    """A failback. It works like PLANNED, but the source keeps its own clients."""
+    """A failback: clients return to the region that they came from.
+
+    It works like PLANNED, except that the source region continues to serve its original clients.
+    """
     DRAIN = "drain"
     """Works like PLANNED, but the source region stays closed to clients."""
     UNPLANNED = "unplanned"
@@ -62,11 +68,14 @@ class Failover:
     """How long the source had been unresponsive when the failover began."""
     outcome: Outcome = Outcome.RUNNING
     rto_ms: int | None = None
-    """The recovery time: from the source's last writes until the switch took effect."""
+    """The recovery time: from when the source accepted its last write until the failover took effect."""
     risk: Risk | None = None
     """The unreplicated writes, or None if unknown."""
     returned_unix_ms: int = 0
-    """When a fenced source finished delivering its unreplicated writes, by its own clock."""
+    """When the source region recovered from a forced failover, by its own clock, or 0 if it has not.
+
+    It has recovered once it has delivered its unreplicated writes.
+    """
 
     @property
     def is_risk_known(self) -> bool:

@@ -23,7 +23,7 @@ from typing import Any
 
 
 class FormerNameLoader(SourceFileLoader):
-    """Loads a current module, and adds its former names."""
+    """Loads a module, and adds aliases for the names that its members had in earlier releases."""
 
     def exec_module(self, module: ModuleType) -> None:
         super().exec_module(module)
@@ -86,7 +86,10 @@ def current_path(name: str) -> str:
 
 
 def _offer_moved_names(module: ModuleType, origin: str) -> None:
-    """Lets a module provide the names that have left the module `origin`. Each is loaded when it is used."""
+    """Makes `module` provide the names that were moved from the module `origin` to other modules.
+
+    Each name is imported only when it is used.
+    """
 
     def load_moved_name(name: str) -> object:
         if name == "__all__":  # without it, `import *` takes only the names in `vars(module)`

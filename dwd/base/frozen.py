@@ -86,9 +86,10 @@ class _DeferredMember:
 
 @dataclass_transform(frozen_default=True, kw_only_default=True, field_specifiers=(field,))
 def fast_dataclass(kind: type[T]) -> type[T]:
-    """Makes a dataclass with slots that is built by keywords, and compared and hashed by its fields.
+    """Makes a dataclass with slots and keyword-only fields, which is compared and hashed by its fields.
 
-    It is for values that every request creates. It is frozen only for the type checker, so it is built twice as fast.
+    Use it for values that every request creates. Only the type checker enforces that it is frozen. That makes an
+    instance twice as fast to create as with `frozen`.
     """
     return dataclass(slots=True, kw_only=True, unsafe_hash=True)(kind)
 

@@ -3,8 +3,9 @@
     [1 format = 1][JSON array: content type, {system}, {user}]
     [1 format = 2][JSON array: content type, {system}, {user}, {more}]
 
-Format 2 is written only if `more` is not empty, so daemons that know only format 1 can read all other objects.
-`dwd.objects.core.headers` says what the parts mean.
+`system` holds standard HTTP headers, `user` holds user metadata, and `more` holds further attributes such as tags. See
+`dwd.objects.core.headers` for details. Format 2 is written only if `more` is not empty, so daemons that know only
+format 1 can read all other objects.
 """
 
 from __future__ import annotations
@@ -44,10 +45,10 @@ def tag_search_bytes(key: str, value: str) -> bytes:
 
 
 def origin_search_bytes(version: str) -> bytes:
-    """Returns the bytes to search for in encoded headers to find the object imported from source version `version`.
+    """Returns the bytes to search for in encoded headers to find an object that was imported from another server.
 
-    In the headers, these bytes are directly followed by the timestamp of the local write (`Origin.stamp`). Text
-    supplied by a user cannot produce a match.
+    `version` is the object's version ID on that server. In the headers, these bytes are directly followed by the
+    timestamp of the local write (`Origin.stamp`). Text supplied by a user cannot produce a match.
     """
     return _encode_json({"origin": [version, 0]})[1:-3]
 

@@ -1,4 +1,4 @@
-"""Renders a page as the text of `--help`, for a terminal of any width."""
+"""Renders a command's help page as the text of `--help`, for a terminal of any width."""
 
 from __future__ import annotations
 

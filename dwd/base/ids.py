@@ -23,9 +23,9 @@ ShardEpoch = NewType("ShardEpoch", int)
 JobId = NewType("JobId", int)
 """A job's ID, displayed like j142. It is the log index of the command that created the job, so IDs increase."""
 RegionId = NewType("RegionId", int)
-"""A region's number in its federation, starting at 1. It is never reused."""
+"""A region's number, starting at 1, among the clusters that replicate data to each other. It is never reused."""
 ClusterId = NewType("ClusterId", str)
-"""32 lower-case hex digits, minted once by `dwd init`."""
+"""A cluster's ID: 32 lowercase hex digits, generated once by `dwd init`."""
 BlockId = NewType("BlockId", bytes)
 """8 bytes of big-endian timestamp, so IDs sort by age, then 8 random bytes.
 
@@ -37,7 +37,7 @@ Stamp = NewType("Stamp", int)
 CONTROL_GROUP = GroupId(0)
 FIRST_SHARD_GROUP = GroupId(1)
 AUDIT_GROUP = GroupId(1_000_000)
-"""The group of the audit trail. No shard is given this number."""
+"""The ID of the Raft group that stores the audit log. No metadata shard is given this ID."""
 
 ID_BITS = 63
 BLOCK_ID_BYTES = 16

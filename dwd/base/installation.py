@@ -1,4 +1,8 @@
-"""Describes the releases installed on a node. The supervisor reports this for upgrades."""
+"""Describes the dwd releases that are installed on a node.
+
+The supervisor, which is the process that starts the daemon and switches it between releases, reports this during
+upgrades.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +10,10 @@ from dwd.base.frozen import frozen
 from dwd.base.releases import Release, Series
 
 SUPERVISOR_PORT_OFFSET = 2
-"""The offset of the supervisor's port from the node's gRPC port. The port between them is usually for tokens."""
+"""The offset of the supervisor's port from the node's gRPC port.
+
+The port between them is usually taken by `listen.tokens`, the gRPC listener that accepts operators' API tokens.
+"""
 
 
 @frozen

@@ -18,9 +18,10 @@ _RELATIVE = re.compile(r"(?:now ?)?([+-]) ?(.+)|(in) (.+)|(.+) ago", re.IGNORECA
 
 
 def parse_time(text: str, now_unix_ms: int, *, ahead: bool = False, code: str = BAD_TIME) -> int:
-    """Parses an ISO 8601 time, "yesterday" or "2h ago" into Unix ms, at least 1. The default time zone is UTC.
+    """Parses an ISO 8601 time, "yesterday" or "2h ago" into Unix milliseconds. The default time zone is UTC.
 
-    A bare duration counts back from now, or with `ahead` forward. Raises InvalidArgument with `code`.
+    A bare duration such as "2h" means that long ago, or that far in the future if `ahead` is set. Times up to the Unix
+    epoch give 1, because 0 means "not set". Raises InvalidArgument with `code`.
     """
     with suppress(InvalidArgument):
         if (unix_ms := _parse_unix_ms(" ".join(text.split()), now_unix_ms, ahead=ahead)) <= UNIX_MS_MAX:

@@ -89,9 +89,9 @@ def normalize_choices(kind: str, arguments: Mapping[str, str]) -> dict[str, str]
 
 
 def normalize_values(kind: str, arguments: Mapping[str, str], now_unix_ms: int) -> dict[str, str]:
-    """Normalizes a job's rates, durations and times, and the choices that jobs read case-insensitively.
+    """Normalizes a job's rates, durations and times. Raises InvalidArgument.
 
-    Raises InvalidArgument.
+    It also normalizes the few choice arguments that jobs already read case-insensitively.
     """
     rewrites = dict(_VALUES.get(kind, {}))
     if kind in {"backup.restore", "drill.run"}:

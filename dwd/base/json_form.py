@@ -1,4 +1,4 @@
-"""Turns dataclasses into JSON and back, for records and for the cursors of jobs. Bytes are written in hex."""
+"""Converts dataclasses to and from JSON, for stored records and the saved progress of jobs. Bytes become hex."""
 
 from __future__ import annotations
 

@@ -8,27 +8,30 @@ from dwd.base.units import GIB, KIB, MIB, TIB
 COMMAND_BYTES_MAX = 1 * MIB
 """The maximum encoded size of a command in the Raft log."""
 INLINE_BYTES_DEFAULT = 16 * KIB
-"""Objects up to this size are stored inline in their PutObject command."""
+"""By default, objects up to this size are stored with their metadata, as part of the PutObject Raft command."""
 INLINE_BYTES_MAX = 256 * KIB
 BUNDLED_BYTES_MAX = 1 * MIB
-"""Objects up to this size may share a block."""
+"""Objects up to this size may be bundled: stored together with other objects in one block."""
 BLOCK_BYTES = 4 * MIB
 """Objects are cut into blocks of this size; the last one is shorter."""
 PACKED_BLOCK_BYTES_MAX = BLOCK_BYTES + 4 * KIB
 """The maximum size of a block, including encryption overhead."""
 SMALL_BLOCK_BYTES = 128 * KIB
-"""The block size below which a Reed-Solomon profile stores M+1 full copies. M is its number of parity fragments."""
+"""Blocks below this size are replicated instead of erasure-coded.
+
+If the bucket's Reed-Solomon code has M parity fragments, such a block gets M+1 full copies.
+"""
 BLOCKS_PER_ROW_MAX = 1_000
 OBJECT_BYTES_MAX = 5 * TIB
 ORPHAN_GRACE_SECONDS = 24 * 3600
-"""The minimum age at which an unreferenced fragment counts as an orphan.
+"""The minimum age at which a fragment that no metadata refers to counts as an orphan, and may be deleted.
 
-A new block must get its first reference within half of this time.
+A new block must therefore be recorded in the metadata within half of this time.
 """
 BLOCK_COPY_SECONDS_MAX = 180.0
-"""The time limit for copying a block in a repair, profile change or rewrite.
+"""The time limit for copying a block, to repair it, to change its redundancy scheme or to rewrite it.
 
-It starts when the read of the block starts. No fragment may be written after it expires.
+The time starts when the read of the block starts. No fragment may be written after it expires.
 """
 CALL_SECONDS = 10.0
 """The default deadline of one call to a Raft group or to another node."""
@@ -52,7 +55,7 @@ CHUNK_BYTES = 1 * MIB
 """The chunk size for streaming bodies, snapshots and fragments."""
 BULK_OBJECTS_MAX = 256
 BULK_BYTES_MAX = 4 * MIB
-"""The maximum total size of the small objects in one Bulk call."""
+"""The maximum total size of the small objects in one call to the admin API's Bulk service."""
 
 if not INLINE_BYTES_DEFAULT <= INLINE_BYTES_MAX < COMMAND_BYTES_MAX:
     raise InvariantViolation("inline objects must fit a command")
@@ -76,8 +79,14 @@ def ballast_bytes(total: int) -> int:
 PROCESS_BYTES = 512 * MIB
 """The peak memory of a daemon or gateway worker in docs/performance.md, rounded up."""
 DEVICE_PROCESS_BYTES = 192 * MIB
-"""The memory budget of a device process. It covers idle memory and the queues of reads and writes."""
+"""The memory budget of a child process that serves a storage device.
+
+It covers the memory of the idle process and its queues of reads and writes.
+"""
 SHARD_PROCESS_BYTES = 96 * MIB
-"""The memory budget of a shard process, excluding the page caches that move there from the daemon."""
+"""The memory budget of a child process that runs metadata shards.
+
+It excludes the shards' page caches, because the daemon would need that memory if it ran the shards itself.
+"""
 SQL_BYTES_MIN = 768 * MIB
 """The memory that one query and the SQL cache use with default settings."""

@@ -12,7 +12,10 @@ from dwd.base.frozen import frozen
 
 
 class Fallback(StrEnum):
-    """Names a fast path that is disabled. Fields store the name as text, because later releases may add names."""
+    """Names an optimization that a machine cannot use.
+
+    Reports carry these names as plain strings, because a node with a later release may report new names.
+    """
 
     CACHED_READS = "RWF_NOWAIT"
     FALLOCATE = "fallocate"

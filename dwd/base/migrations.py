@@ -1,7 +1,7 @@
 """Types shared by the migrations that change the format of a Raft group's tables, a node's files or its configuration.
 
-Invariant: a released migration never changes. Each applied migration is recorded with its checksum in a ledger. A node
-refuses to continue if a recorded checksum differs from that of its own code.
+Invariant: a released migration never changes. To enforce this, each applied migration is recorded with its checksum. A
+node refuses to continue if a recorded checksum differs from the one that its own code has for that migration.
 """
 
 from __future__ import annotations
@@ -19,15 +19,19 @@ CHECKSUM_CHANGED = "migration.checksum_changed"
 
 class Kind(StrEnum):
     COMMAND = "command"
-    """Takes effect in one entry of a group's log."""
+    """Takes effect atomically, in one entry of a Raft group's log."""
     ONLINE = "online"
-    """Processes a group's rows in throttled batches while clients are being served."""
+    """Processes the rows of a Raft group's tables in throttled batches, while clients are being served."""
     OFFLINE = "offline"
     """Changes a storage format on one node while the data is not in use."""
 
 
 class Scope(StrEnum):
-    """What a migration changes. The first three are the kinds of groups."""
+    """What a migration changes.
+
+    The first three are the kinds of Raft groups. They store cluster-wide state, object metadata and the audit log,
+    respectively.
+    """
 
     CONTROL = "control"
     SHARD = "shard"
@@ -39,15 +43,18 @@ class Scope(StrEnum):
 
 @frozen
 class Description:
-    """A migration's metadata. Group migrations are numbered from 1, and node migrations from 1001."""
+    """A migration's metadata. Migrations of Raft groups are numbered from 1, and those of a node from 1001."""
 
     number: int
     name: str
-    """Like "ledger-of-migrations"."""
+    """A short identifier, such as "ledger-of-migrations"."""
     kind: Kind
     scopes: tuple[Scope, ...]
     version: int
-    """The active version that introduces the migration."""
+    """The cluster's active version that introduces the migration.
+
+    The active version is the format version that the whole cluster uses. Finalizing an upgrade raises it.
+    """
     checksum: str
     irreversible: str = ""
     """A sentence that explains why the migration cannot be reverted, or "" if it can."""

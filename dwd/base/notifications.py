@@ -1,7 +1,7 @@
 """Defines a bucket's notification rules, which say which events go to which webhook.
 
-A webhook is a registered remote (`dwctl remote add`). S3 documents refer to it as arn:dwd:webhook:::NAME. A path may
-follow the name, as in NAME/hooks/photos.
+A webhook is an HTTP endpoint that an operator has registered under a name, with `dwctl remote add`. In S3's XML, it is
+written as arn:dwd:webhook:::NAME. A path may follow the name, as in NAME/hooks/photos.
 
 Source: AWS PutBucketNotificationConfiguration, "Event notification types and destinations".
 """
@@ -19,11 +19,11 @@ from dwd.base.errors import Corrupt
 from dwd.base.frozen import frozen
 
 KIND = "notification"
-"""The document kind under which a bucket's notification rules are stored."""
+"""The name under which a bucket's notification rules are stored among its other configurations."""
 OUTBOX_VERSION = 19
-"""The first active version at which shards record every notification event.
+"""The first cluster-wide format version (active version) at which metadata shards record every notification event.
 
-At earlier versions, notifications are derived from the change feed.
+At earlier versions, notifications are derived from the change feed, which is a shard's log of changed objects.
 """
 _CURSOR_CHARACTERS_MAX = 64
 _EXACT_NAMES = b"\n"
@@ -62,7 +62,7 @@ OFFERED_BY_FEED = _NAMES[Event.PUT] | _NAMES[Event.COMPLETED] | _NAMES[Event.DEL
 
 @frozen
 class RequestOrigin:
-    """The request that causes a change. `action` is such as "CopyObject"."""
+    """The request that caused an event. `action` is the name of its operation, such as "CopyObject"."""
 
     action: str = ""
     principal: str = ""
@@ -117,7 +117,10 @@ def decode_rules(kept: bytes) -> tuple[Rule, ...]:
 
 
 def cursor_name(webhook: str) -> str:
-    """Returns the name of the webhook's cursor in the change feed. A long path is replaced by its digest."""
+    """Returns the name under which the webhook's position in the change feed is stored.
+
+    That is the webhook's name and path, or their SHA-256 if they are too long.
+    """
     return webhook if len(webhook) <= _CURSOR_CHARACTERS_MAX else hashlib.sha256(webhook.encode()).hexdigest()
 
 

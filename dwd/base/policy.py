@@ -1,4 +1,7 @@
-"""Defines a bucket's storage policy: a redundancy profile, or the criteria for choosing one."""
+"""Defines a bucket's storage policy: a redundancy profile, or the criteria for choosing one.
+
+A profile is a replication or erasure-coding scheme, such as "rs-4-2".
+"""
 
 from __future__ import annotations
 
@@ -7,7 +10,10 @@ from enum import IntEnum, StrEnum
 from dwd.base.frozen import frozen
 
 AUTO = "auto"
-"""Chooses a profile for each write from the tier, criticality and failure domains."""
+"""The profile name that lets dwd choose a profile for each write.
+
+The choice depends on the bucket's `Tier` and `Criticality`, and on the cluster's failure domains.
+"""
 
 
 class Tier(IntEnum):
@@ -32,7 +38,7 @@ class Criticality(IntEnum):
 
 
 class Goal(StrEnum):
-    """A survival goal: any one failure domain of this kind may be lost."""
+    """A survival goal: the data must survive the loss of any one failure domain of this kind."""
 
     NONE = "none"
     DEVICE = "device"
@@ -46,8 +52,9 @@ class Policy:
     """A bucket's redundancy requirements.
 
     `profile` is a name from `dwd.blocks.placement.core.profiles`, AUTO, or empty for AUTO. With `allow_fallback`, a
-    write that lacks devices uses a weaker profile and is upgraded later. `thrifty` picks the smallest of equally
-    durable profiles, regardless of rebuild cost. `goal` comes from the bucket's setting (`dwd.blocks.placement.goals`).
+    write uses a weaker profile if too few devices are available, and its data is re-encoded later. Among equally
+    durable profiles, `thrifty` picks the one that uses the least space, regardless of rebuild cost. `goal` comes from
+    the bucket's setting (`dwd.blocks.placement.goals`).
     """
 
     profile: str = AUTO

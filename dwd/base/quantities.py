@@ -98,7 +98,8 @@ def parse_exact_seconds(text: str) -> Fraction:
 def convert_to_unit(text: str, unit: str) -> str:
     """Converts a value to a bare number in `unit`: "2h" in "minutes" is "120", and "5%" in "percent" is "5".
 
-    A bare number, and a value of another unit, stay as they are. Raises InvalidArgument.
+    The text is returned unchanged if it is already a bare number, or if `unit` is not a time unit, "bytes" or
+    "percent". Raises InvalidArgument.
     """
     if unit == "percent":
         return text.removesuffix("%").strip()

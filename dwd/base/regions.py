@@ -25,7 +25,7 @@ class RegionState(IntEnum):
     DRAINING = 2
     """Rejects writes but still replicates. This precedes a planned failover or leaving the federation."""
     FENCED = 3
-    """Was forcibly failed over. It rejects writes until its unreplicated changes are merged."""
+    """The region was forcibly failed over. It rejects writes until the other regions have its unreplicated changes."""
     REMOVED = 4
     """Serves no clients. Other regions reject it and do not wait for it. Its number is never reused."""
 
@@ -37,12 +37,12 @@ class Region:
     number: RegionId
     name: str
     epoch: int = 1
-    """Increases when the region is fenced. Requests with an older epoch are rejected."""
+    """Increases when the region is forcibly failed over (fenced). Requests with an older epoch are rejected."""
     state: RegionState = RegionState.ACTIVE
     witness: bool = False
     """Whether the region only votes, and stores no objects."""
     priority: int = 0
-    """A region with a higher priority is preferred."""
+    """The region's priority as a failover target, and for conflicts that are resolved by priority. Higher wins."""
     cluster: str = ""
     endpoints: tuple[str, ...] = ()
     authorities: str = field(default="", repr=False)
@@ -51,7 +51,10 @@ class Region:
     s3_url: str = ""
     """The region's S3 endpoint for clients."""
     joined_unix_ms: int = 0
-    """When the region joined, or 0 for the founder. The region needs an initial copy of every older bucket."""
+    """When the region joined, or 0 if it founded the federation.
+
+    The region needs an initial copy of every bucket that was created before this time.
+    """
     token: str = ""
     """The ID of the invitation with which the region joined."""
     successor: int = 0
@@ -96,7 +99,7 @@ class FederationConfig:
     auto_failover_seconds: int = 0
     """A region that is unreachable for this long is failed over. 0 disables automatic failover."""
     roster_revision: int = 0
-    """The revision that last changed which regions are trusted (`dwd.regions.membership.core.data_regions`)."""
+    """The last `revision` that changed the set of trusted regions (`dwd.regions.membership.core.data_regions`)."""
     pacts: tuple[Pact, ...] = ()
 
     def find_strong_config(self, bucket: str, identity: int) -> Pact | None:

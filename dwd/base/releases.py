@@ -4,8 +4,9 @@ A series is a release without its patch number, such as 1.1. A binary opens the 
 earlier series. Daemons that run together, as in a rolling upgrade, must belong to the same series or to two consecutive
 series.
 
-An upgrade to a new series ends with finalization, which raises the cluster's active version and so enables new formats.
-A patch release changes no format, so it needs no finalization. docs/versions.md is generated from `SERIES`.
+A cluster's active version is an integer that says which data formats its nodes may use. An upgrade to a new series ends
+with finalization, which raises the active version and so enables new formats. A patch release changes no format, so it
+needs no finalization. docs/versions.md is generated from `SERIES`.
 """
 
 from __future__ import annotations
@@ -67,7 +68,10 @@ SERIES = (
     Series(name="1.2", follows="1.1", version=19),
     Series(name="1.3", follows="1.2", version=20),
 )
-"""All known series, oldest first. Released rows never change. A newer binary reports its row with `dwd examine`."""
+"""All known series, oldest first. An entry never changes once it is released.
+
+A newer binary reports its own entry through the command `dwd examine`.
+"""
 
 THIS = Release.parse(VERSION)
 THIS_SERIES = next(series for series in SERIES if series.name == THIS.series)

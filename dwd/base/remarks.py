@@ -45,7 +45,7 @@ def sanitize_remark(
 def mask_secrets(text: str) -> str:
     """Masks card numbers, secrets of a known format, values labeled as passwords, and long words that look random.
 
-    Hazard: a secret that looks like ordinary words or like an id passes.
+    Hazard: a secret that looks like ordinary words or like an ID is not masked.
     """
     text = _LABELED_SECRET.sub(rf"\1{REDACTED}", redact_text(mask_card_numbers(text))[0])
     return _LONG_WORD.sub(lambda word: REDACTED if _looks_random(word[0]) else word[0], text)

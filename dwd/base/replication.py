@@ -1,4 +1,8 @@
-"""A bucket's cross-region replication settings. The control group stores them in a document that every region gets."""
+"""Defines a bucket's cross-region replication settings.
+
+The control Raft group, which holds cluster-wide state, stores the settings as JSON. They are replicated to every
+region.
+"""
 
 from __future__ import annotations
 
@@ -14,14 +18,14 @@ from dwd.base.regions import Federation, Region, RegionState
 from dwd.base.units import DAY_MS
 
 REPLICATION = "replication"
-"""The document kind under which a bucket's replication settings are stored."""
+"""The name under which a bucket's replication settings are stored among its other configurations."""
 SEEDED = "seeded"
-"""The document kind that records a bucket's last completed seeding, which is its initial copy to this region.
+"""The name of the per-bucket record of the last completed seeding, which is the bucket's initial copy to this region.
 
-The document is local to the region.
+The record is not replicated to other regions.
 """
 RECENT_MS = 6 * DAY_MS
-"""The age up to which a deletion is sure to still have its tombstone. It includes a safety margin of one day."""
+"""How long after a deletion its tombstone is sure to still exist. One day is subtracted as a safety margin."""
 _DECODED_MAX = 1_000
 
 
@@ -35,9 +39,9 @@ class Consistency(StrEnum):
     QUORUM = "quorum"
     """Writes and reads go to a majority of the bucket's regions."""
     STRONG = "strong"
-    """A majority of regions decides each change.
+    """A majority of regions votes on each change.
 
-    This level is stored in the federation configuration, never in the bucket's replication document.
+    This level is stored in `FederationConfig.pacts`, never in `Replication.consistency`.
     """
 
 
@@ -87,7 +91,11 @@ class Replication:
     consistency: Consistency = Consistency.LOCAL
     strategy: Strategy = Strategy.LAST_WRITER
     hook: str = ""
-    """The webhook of Strategy.MERGE, as REMOTE or REMOTE/PATH."""
+    """The webhook that merges objects for Strategy.MERGE.
+
+    It is the name of a server that was registered with `dwctl remote add`, optionally followed by a slash and a URL
+    path.
+    """
     conflict_keep_days: int = 7
     rpo_seconds: int = 0
     rpo_guard: RpoGuard = RpoGuard.OFF
@@ -146,9 +154,9 @@ class Replication:
         )
 
     def plan_seeding(self, before: Replication, federation: Federation, now_unix_ms: int) -> Replication:
-        """Returns these settings, prepared to replace the settings `before`.
+        """Returns these new settings with `added`, `sources` and `moved_unix_ms` updated for a change from `before`.
 
-        The result records which regions need an initial copy of the bucket, and which regions can supply that copy.
+        Those fields record which regions need an initial copy of the bucket, and which regions can supply that copy.
         """
         members = federation.charter.members()
         added = {

@@ -1,6 +1,6 @@
-"""Records which buckets are strongly consistent, and which regions vote on their writes.
+"""Records which buckets are strongly consistent across regions, and which regions vote on their writes.
 
-This is part of the federation configuration.
+This is part of the configuration that all regions share (`dwd.base.regions.FederationConfig`).
 """
 
 from __future__ import annotations

@@ -15,7 +15,7 @@ def device(device_id: int) -> str:
 
 
 def group(group_id: int) -> str:
-    """Returns the event subject of a Raft group, such as a shard. The control group is 0."""
+    """Returns the event subject of a Raft group. Group 0 is the control group, which holds cluster-wide state."""
     return f"group/{group_id}"
 
 

@@ -89,7 +89,7 @@ def format_time(unix_ms: int) -> str:
 
 
 def format_instant(unix_ms: int) -> str:
-    """Renders a time exactly and as one word, so that it can be given to `--at`: "2026-03-01T12:00:00.250Z"."""
+    """Formats a time to the millisecond and without spaces, for use in a command: "2026-03-01T12:00:00.250Z"."""
     return f"{datetime.fromtimestamp(unix_ms // 1000, UTC):%Y-%m-%dT%H:%M:%S}.{unix_ms % 1000:03}Z"
 
 

@@ -2,7 +2,8 @@
 
     [22 random hex digits][MARK][number of the region, 2 hex digits]
 
-Outside of a federation, and up to release 1.1, all 32 digits are random.
+All 32 digits are random if the cluster is not part of a multi-region federation, or if release 1.1 or earlier created
+the ID.
 """
 
 from __future__ import annotations

@@ -58,7 +58,7 @@ def read_text(source: Source, *, bytes_max: int = BYTES_MAX) -> str:
 
 
 def read_keys(source: Source, *, required: bool = False) -> bytes:
-    """Reads certificates, keys or an identity as UTF-8. Concatenated files are accepted.
+    """Reads certificates or cryptographic keys, and returns them as UTF-8. Concatenated files are accepted.
 
     These formats are ASCII, so undecodable bytes belong to comments and are dropped. With `required`, an empty file is
     an error, so that it is not mistaken for having no key.

@@ -1,8 +1,8 @@
 """Defines bucket versioning modes, Object Lock state and internal version IDs.
 
-A version's internal ID, also called its name, is the timestamp of its write. Each command in a shard's Raft log has a
-higher timestamp than the one before. No real timestamp is a small number, so small numbers have special meanings, such
-as CURRENT.
+A version's internal ID, also called its name, is the timestamp of its write. IDs do not repeat, because each command in
+a metadata shard's Raft log has a higher timestamp than the one before. No real timestamp is a small number, so small
+numbers have special meanings, such as CURRENT.
 """
 
 from __future__ import annotations
@@ -98,8 +98,8 @@ UNLOCKED = Lock()
 class Origin:
     """Identifies an imported object version on its source server.
 
-    This record is valid only for the local row whose timestamp is `stamp`. `etag` is stored for the null version,
-    because successive writes share that version ID.
+    `stamp` is the timestamp of the local write that imported it. The record does not apply to a local version with any
+    other timestamp. `etag` is stored for the null version, because successive writes share that version ID.
     """
 
     version: str

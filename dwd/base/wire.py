@@ -22,7 +22,7 @@ A message of this length always fits, even if JSON escapes each character to 12 
 
 
 def encode(error: DwError) -> bytes:
-    """Encodes an error. A kind that must not cross the wire is sent as a plain DwError.
+    """Encodes an error. A class that is not in KINDS is sent as a plain DwError.
 
     An oversized error loses its fields first, then its hint and the end of its message. The kind and code, which
     callers act on, always arrive.

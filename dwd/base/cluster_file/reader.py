@@ -50,7 +50,7 @@ class ClusterFiles:
                 self._add_section(section, entries, Path(source).parent)
 
     def pack(self) -> dict[str, Any]:
-        """Encodes all entries, including secrets, as the content field of an admin request. Raises InvalidArgument."""
+        """Encodes all entries, including secrets, as keyword arguments for an admin request. Raises InvalidArgument."""
         return pack_content(json.dumps(self.sections, separators=(",", ":")))
 
     def locate(self, path: Sequence[str]) -> str:

@@ -11,7 +11,7 @@ from dwd.base.units import MIB, format_bytes
 
 CONTENT_BYTES_MAX = 32 * MIB
 PAYLOAD_BYTES_MAX = MESSAGE_BYTES_MAX - MIB
-"""The maximum size of the configuration in a message. The remaining space is reserved for notes."""
+"""The maximum size of the configuration in a message. The rest is left for other fields, such as `notes`."""
 DELIMITERS_MAX = 3_000_000
 """The maximum number of commas and opening brackets in the JSON.
 

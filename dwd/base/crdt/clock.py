@@ -64,7 +64,10 @@ def covers(vector: Vector, dot: Stamp) -> bool:
 
 
 def check_clock_skew(dot: Stamp, now: Stamp) -> None:
-    """Raises Unavailable geo.clock_ahead for a dot too far ahead, which would advance this region's logical clock."""
+    """Raises Unavailable geo.clock_ahead if the dot is more than SKEW_MS_MAX ahead of `now`.
+
+    Merging such a dot would push this region's logical clock into the future.
+    """
     ahead_ms = stamp_ms(dot) - stamp_ms(now)
     if ahead_ms > SKEW_MS_MAX:
         raise Unavailable(

@@ -23,7 +23,7 @@ from dwd.base.ids import Stamp
 
 @dataclass(frozen=True, slots=True, kw_only=True, order=True)
 class Note:
-    """One value of a name, and the edit that set it."""
+    """One entry of the map: a name, its value, and the unique timestamp (`dot`) of the edit that set it."""
 
     name: str
     dot: Stamp
@@ -32,9 +32,9 @@ class Note:
 
 @frozen
 class Notes:
-    """The map's state. `kept` has the live entries, sorted by name and dot.
+    """The map's state. `kept` has the live entries, sorted by name and timestamp.
 
-    `seen` covers every edit so far, including those whose entries are gone.
+    `seen` is a version vector of all edits so far, including those whose entries are gone.
     """
 
     kept: tuple[Note, ...] = ()
@@ -61,7 +61,7 @@ def merge_notes(one: Notes, other: Notes) -> Notes:
 
 
 def notes_to_json(notes: Notes) -> list[Any]:
-    """Returns the form that tables keep: [seen, [[name, dot, value], ...]]."""
+    """Returns the map as it is stored in JSON: [seen, [[name, dot, value], ...]]."""
     return [notes.seen, [(note.name, note.dot, note.value) for note in notes.kept]]
 
 

@@ -24,7 +24,11 @@ NO_DOT = Stamp(0)
 
 @frozen
 class Ruling:
-    """Links a conflict resolution to the client writes behind it (`dwd.base.crdt.resolutions`)."""
+    """Links a conflict resolution to the client writes that it is based on.
+
+    A resolution is a write with which a bucket's conflict strategy replaces the winner of a conflict. See
+    `dwd.base.crdt.resolutions`.
+    """
 
     winner: Stamp
     """The timestamp of the client write that won the conflict under last-writer-wins."""
@@ -36,7 +40,7 @@ class Ruling:
 
 @frozen
 class Replacement:
-    """Identifies the write that preserves a losing version's content after its conflict record is closed.
+    """Identifies the write that preserves a losing version's content after its conflict record is deleted.
 
     That write's key is the record's key followed by `suffix`.
     """
@@ -47,7 +51,7 @@ class Replacement:
 
 @frozen
 class Register:
-    """The replication state of one write. If `deleted` is set, the write is a tombstone."""
+    """The replication state of one write. `dot` is its unique timestamp. If `deleted` is set, it is a tombstone."""
 
     dot: Stamp
     vector: Vector = ()

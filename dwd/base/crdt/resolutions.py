@@ -88,7 +88,7 @@ def holds_restored_version(register: Register) -> bool:
 
 
 def replaces_client_write(ruling: Register, current: Register) -> bool:
-    """Returns whether the resolution `ruling` replaces `current` with a different client write."""
+    """Returns whether the resolution `ruling` replaces `current` with the content of a different client write."""
     return not ruling.deleted and ruling.client_dot == current.client_dot and origin_of(ruling) != origin_of(current)
 
 
@@ -99,7 +99,7 @@ def has_missed_edits(ruling: Register, winner: Register) -> bool:
 
 
 def origin_of(register: Register) -> Stamp:
-    """Returns the dot of the client's write that the register holds."""
+    """Returns the timestamp of the client write whose content the register represents."""
     return _get_ruling(register).origin
 
 

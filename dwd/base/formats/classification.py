@@ -3,8 +3,9 @@
 A data class, such as PHI or PCI, says how sensitive an object is. A label is a rule that assigns a class to objects by
 prefix and tag.
 
-The control group stores one classification document per bucket. It is replicated to other regions and saved in backups.
-The same format is used for deleted buckets, and for the retentions and holds that apply to all buckets.
+The control Raft group, which holds cluster-wide state, stores one `Classification` per bucket as JSON. It is replicated
+to other regions and saved in backups. The same format is used for deleted buckets, and for the retentions and holds
+that apply to all buckets.
 
 Invariant: an object has the classes of all labels that match it. Adding a label therefore never removes protection.
 """
@@ -20,17 +21,17 @@ from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
 
 CLASSIFICATION = "classification"
-"""The document kind under which the control group stores a bucket's classification."""
+"""The name under which a bucket's classification is stored among its other configurations."""
 VERSION = 17
-"""The first active version of the control group at which every node enforces classifications."""
+"""The first cluster-wide format version (active version) at which every node enforces classifications."""
 RECORDS_VERSION = 19
-"""The first active version at which classifications and compliance frameworks outlive their deleted bucket.
+"""The first active version at which a bucket's classification and compliance frameworks are kept after its deletion.
 
-From this version on, regions also merge them entry by entry.
+From this version on, regions also merge their changes to these settings entry by entry.
 """
 RECORD_KIND = "classes"
 ALL_BUCKETS = "*"
-"""The name of the record with the retentions and holds for all buckets."""
+"""The placeholder bucket name under which the retentions and legal holds for all buckets are stored."""
 _DECODED_MAX = 1_024
 
 

@@ -84,10 +84,10 @@ class Scope:
 
 @frozen
 class CheckFinding:
-    """A probe's explanation of why a check is not enforced.
+    """The result of `Check.probe` that explains why a compliance check is not enforced.
 
     `why` is a clause, such as "the bucket phi is not encrypted". It must not contain a changing figure such as an age,
-    because each new text adds a history entry. `hint` says what to do.
+    because each new text adds an entry to the check's history. `hint` says what to do.
     """
 
     state: State
@@ -100,21 +100,23 @@ class NotRefused(DwError):
 
 
 class Check(Protocol):
-    """A compliance check. Both methods run on the control group's leader, under a deadline.
+    """A compliance check.
 
-    Any DwError other than NotRefused means "not assessed".
+    Both methods run under a deadline, on the leader of the control Raft group, which holds cluster-wide state. If one
+    raises a DwError other than NotRefused, the check counts as "not assessed".
     """
 
     async def probe(self, scope: Scope) -> CheckFinding | None:
         """Inspects the current state and returns a finding, or None if nothing is wrong.
 
-        It runs every minute, so it reads this node's control state and wakes no group. It also runs before the
-        framework is enabled, to say what is missing.
+        It runs every minute, so it should read only this node's copy of the cluster-wide state. A request to another
+        Raft group would keep that group from going idle. It also runs before the framework is enabled, to say what is
+        missing.
         """
         ...
 
     async def self_test(self, scope: Scope) -> str:
-        """Attempts the forbidden operation with a canary, and returns a clause that says what was refused.
+        """Attempts the forbidden operation on test data, and returns a clause that says what was refused.
 
         Raises NotRefused if the operation is allowed. Even then the test must leave nothing behind and harm nothing.
         """

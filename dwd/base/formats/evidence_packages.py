@@ -36,7 +36,7 @@ _METHODS = (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED)
 """The accepted compression methods. zipfile does not limit its memory use when it unpacks other methods."""
 
 Signed = Callable[[bytes, bytes], bool]
-"""Checks a message's signature against the pinned key."""
+"""A function that takes a signature and a message, and checks them against the public key that the caller trusts."""
 
 
 def verify(stream: IO[bytes], signed: Signed, trail: Callable[[Iterator[bytes]], object]) -> dict[str, Any]:

@@ -4,11 +4,12 @@
     HTML  <!-- signature HEX -->
     PDF   % signature HEX
 
-The signed message is "dwd report 1 ", the format's name, a newline, and all bytes before the newline of that line.
+For JSON and HTML, the signed message starts with "dwd report 1 ", the format's name and a newline. The file's bytes
+follow, up to but excluding the newline that precedes the signature line.
 
 A PDF must end with "startxref", an offset and "%%EOF" (ISO 32000-1, 7.5.5), so its signature stands before these three
-lines. Its message is "dwd report 2 pdf", a newline, and the whole file without the signature's line. Releases 1.0 and
-1.1 ended a PDF with "% signature HEX %%EOF" and signed it like the other formats. Such files still verify.
+lines. Its message is "dwd report 2 pdf", a newline, and the whole file without the signature line. Releases 1.0 and 1.1
+ended a PDF with "% signature HEX %%EOF" and signed it like the other formats. Such files still verify.
 """
 
 from __future__ import annotations

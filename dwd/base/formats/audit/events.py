@@ -38,7 +38,7 @@ class Kind(StrEnum):
     READ = "read"
     WRITE = "write"
     SYSTEM = "system"
-    """What the cluster did by itself: a lockout, a self-test, a note about lost events."""
+    """An action of the cluster itself, such as a lockout, a self-test or a report that events were lost."""
 
 
 class Outcome(StrEnum):
@@ -59,7 +59,7 @@ class AuditEvent:
     kind: Kind
     outcome: Outcome
     action: str
-    """Such as "s3:PutObject" or "admin:CreateUser"."""
+    """The name of the action, such as "s3:PutObject" or "admin:CreateUser"."""
     door: str = ""
     """The API that served the request, such as "s3", "rest", "admin" or "console"."""
     user: str = ""
@@ -84,7 +84,10 @@ TEXT_FIELDS = tuple(field.name for field in fields(AuditEvent))[1:]
 
 ACT_HEAD = struct.Struct(f">BQ{len(TEXT_FIELDS)}H")
 _SERVER_GENERATED = frozenset({"kind", "outcome", "certificate", "request_id"})
-"""Server-generated fields, which are not masked. An ID that resembles a card number must still match the logs."""
+"""The fields that the server generates, in which card numbers are not masked.
+
+An ID that happens to look like a card number must stay intact, so that it can be found in other logs.
+"""
 _texts = attrgetter(*TEXT_FIELDS)
 _free_texts = attrgetter(*(name for name in TEXT_FIELDS if name not in _SERVER_GENERATED))
 
