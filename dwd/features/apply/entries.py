@@ -82,7 +82,8 @@ find_format = cache(EntryFormat)
 def _make_env_name(section: str, name: str, key: str) -> str:
     """Returns the name of the environment variable for a secret.
 
-    Names such as a-b and a.b must not share a variable. The prefix DWD_ is avoided, because it configures a daemon.
+    Entry names such as a-b and a.b must not share a variable, so a name with unusual characters gets a hash suffix. The
+    prefix DWD_ is avoided, because variables with that prefix configure the daemon.
     """
     is_plain = re.fullmatch("[A-Z0-9]+" if section == "keys" else "[a-z0-9-]+", name)
     suffix = "" if is_plain else f"_{sha256(name.encode()).hexdigest()[:6]}"

@@ -1,4 +1,4 @@
-"""Exports the configuration of a cluster, and makes a cluster match a file."""
+"""Declares the feature that exports a cluster's configuration to a file, and applies such a file to a cluster."""
 
 from dwd.api.plugins.access import ADMINS, EVERYBODY, OPERATE, READ, Access
 from dwd.api.plugins.feature import Feature, Service

@@ -1,6 +1,7 @@
-"""Validates a cluster file, and lists the calls that make the cluster match it. Nothing here changes the cluster.
+"""Validates a cluster configuration file, and lists the admin API calls that make the cluster match it.
 
-A plan depends only on the file and on the cluster's present state, so an interrupted apply can be rerun.
+Nothing here changes the cluster. A plan depends only on the file and on the cluster's present state, so an interrupted
+apply can be rerun.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Declares what the audit log stores in the control group."""
+"""Declares the kinds of records that the audit feature stores in the control Raft group.
+
+Each declaration says how backups treat the records, and whether a configuration file can manage them.
+"""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""The ClusterFile service."""
+"""The ClusterFile gRPC service, which exports, plans and applies cluster configuration files."""

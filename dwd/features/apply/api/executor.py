@@ -1,4 +1,7 @@
-"""Executes a plan's admin API calls as the operator, so that each is authorized and audited like a manual command."""
+"""Executes the admin API calls that apply a cluster configuration file.
+
+Each call is made as the operator who applies the file, so it is authorized and audited like a manual command.
+"""
 
 from __future__ import annotations
 
@@ -72,7 +75,10 @@ class Executor:
         return await self._invoker.unary(self._build_admin_call(call))
 
     async def _await_profile(self, call: Call) -> None:
-        """Waits until the `bucket.profile` job has stored the new profile. Does not wait for the data conversion."""
+        """Waits until the `bucket.profile` job has stored the bucket's new redundancy profile.
+
+        It does not wait for the conversion of existing data.
+        """
         arguments = call.fields["arguments"]
         for _ in range(RETRIES_MAX):
             row = self._context.meta.view.bucket(arguments["bucket"])

@@ -1,4 +1,4 @@
-"""Turns a plan into a reply that fits into one message."""
+"""Converts the plan for a cluster configuration file to a reply that fits into one gRPC message."""
 
 from __future__ import annotations
 

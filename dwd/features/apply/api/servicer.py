@@ -1,4 +1,4 @@
-"""The ClusterFile service."""
+"""The ClusterFile gRPC service, which exports, plans and applies cluster configuration files."""
 
 from __future__ import annotations
 

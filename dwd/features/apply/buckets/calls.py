@@ -77,10 +77,10 @@ class BucketChange:
             yield Call("Jobs/StartJob", {"kind": "bucket.profile", "arguments": arguments})
 
     def _plan_document_calls(self) -> Iterator[Call]:
-        """Yields the calls that change the bucket's configuration documents, such as lifecycle and CORS.
+        """Yields the calls that change the bucket's S3 configuration documents, such as lifecycle and CORS.
 
-        Versioning is enabled before lifecycle rules change, and suspended only afterward. So lifecycle rules never
-        delete objects without the versioning that their entry specifies.
+        Versioning is enabled before the lifecycle rules change, and suspended only afterward. So rules that were
+        written for a versioned bucket never delete objects while versioning is off.
         """
         wanted = self.wanted
         if self.differs("versioning") and wanted.versioning == "enabled":

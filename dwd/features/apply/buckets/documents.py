@@ -1,4 +1,7 @@
-"""Converts between the fields of a bucket's entry and its stored documents, using the parsers of the S3 API."""
+"""Converts between a bucket's fields in a cluster configuration file and the bucket's stored configuration documents.
+
+Such a document holds one setting, such as the lifecycle or CORS rules. The conversion uses the parsers of the S3 API.
+"""
 
 from __future__ import annotations
 
@@ -47,7 +50,10 @@ def build_acl(grants: tuple[model.AclGrant, ...]) -> Acl:
 
 
 def encode_notifications(entry: model.Bucket) -> bytes:
-    """Returns the stored form of the notification rules. Raises InvalidArgument, which never quotes a path."""
+    """Returns the stored form of the notification rules.
+
+    Raises InvalidArgument. The error never quotes a webhook's path, which may be a secret.
+    """
     lines = [
         line.strip().partition("=/") for line in reveal_secret(entry.notification_paths).splitlines() if line.strip()
     ]

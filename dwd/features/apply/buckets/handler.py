@@ -1,6 +1,6 @@
-"""Reads the buckets' configuration, and plans the changes that a cluster file requires.
+"""Reads the buckets' configuration, and plans the changes that a cluster configuration file requires.
 
-Reading uses only this node's replica of the control group, and queries no shard.
+Reading uses only this node's replica of the control Raft group, and queries no metadata shard.
 """
 
 from __future__ import annotations
