@@ -47,7 +47,7 @@ class Compression:
     start: Callable[[], _Decompressor]
     """Creates a decompressor for one gzip member or zstd frame. A file may contain several in sequence."""
     step_bytes: int
-    """The input size per step, chosen to expand to at most about 32 MiB."""
+    """The compressed bytes to decompress in one step, chosen so that they expand to at most about 32 MiB."""
 
 
 _COMPRESSIONS = (
