@@ -112,7 +112,7 @@ class Converter:
         return conversion if conversion is not None and conversion.is_possible else None
 
     async def _clear_wanted(self, group: GroupId, row: StoredBlock, deadline: float) -> RepairResult:
-        """Clears the row's desired profile, because the cluster has become too small for it."""
+        """Clears the scheme that the block is waiting for (`wanted`), because the cluster is too small for it."""
         try:
             await self._catalogue.update_block(group, row, replace(row, wanted=""), deadline=deadline)
         except (Conflict, NotFound):

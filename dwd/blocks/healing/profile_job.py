@@ -1,9 +1,9 @@
 """The `bucket.profile` job changes a bucket's storage policy and re-encodes its blocks while the bucket is in use.
 
-1. It sets the new policy in the control group, which raises the bucket's epoch (its version number).
+1. It sets the new policy in the control Raft group. This increments the bucket's epoch (its version number).
 2. It sends that epoch to the bucket's metadata shards, so that new writes stop using the old policy. A block that was
 already written under the old policy can still be committed, and is marked for re-encoding.
-3. It scans all the bucket's blocks, and re-encodes those with another profile at a limited rate.
+3. It scans all the bucket's blocks, and re-encodes those that do not match the policy, at a limited rate.
 
 Objects stored inline in the metadata have no blocks, and are unaffected.
 
@@ -53,7 +53,7 @@ from dwd.runtime.pacing import TokenBucket
 CALL_SECONDS = 20.0
 BLOCK_SECONDS = 60.0
 SCAN_ROWS = 256
-"""The number of rows per page. A node that takes over the job may scan this many rows again."""
+"""The number of block metadata rows per page. A node that takes over the job may scan this many rows again."""
 AT_ONCE = 2
 """How many blocks are re-encoded at once. Each keeps the block and its fragments in memory."""
 PASSES_MAX = 16
@@ -90,7 +90,7 @@ class Walk:
 
 
 class ProfileKind:
-    """Implements `JobKind` for changing a bucket's profile."""
+    """Implements `JobKind` for changing a bucket's erasure-coding profile."""
 
     name = "bucket.profile"
 
@@ -200,7 +200,7 @@ class ProfileKind:
         job.conclude(f"new writes to bucket {row.name} use {_format_policy(row.policy)}")
 
     async def _require_policy(self, job: RunningJob) -> Policy:
-        """Returns the bucket's policy. Raises Conflict if it is no longer the one this job set, or NotFound."""
+        """Returns the bucket's policy. Raises NotFound, or Conflict if the policy changed after this job set it."""
         row = await self._read_active_bucket(job.arguments["bucket"])
         if parse_policy_arguments(row.policy, job.arguments)[0] != row.policy:
             raise Conflict("bucket.policy_changed", f"the policy of bucket {row.name} was changed concurrently")
@@ -295,7 +295,7 @@ class ProfileKind:
         )
 
     async def _update_row(self, job: RunningJob, group: GroupId, old: StoredBlock, new: StoredBlock) -> bool:
-        """Corrects the row of a block that is already encoded correctly. Returns False, as nothing is re-encoded."""
+        """Updates the metadata of a correctly encoded block. Always returns False, meaning "not re-encoded"."""
         try:
             await job.shard(group, UpdateBlock(old=old, new=new))
         except LeaseLost:

@@ -1,8 +1,8 @@
-"""Rebuilds the fragments listed in a shard leader's request (an *order*), usually on the node that will store them.
+"""Rebuilds the fragments that a metadata shard's leader lists in a request (an *order*).
 
-A fragment that only moves is copied from its current device. A missing or unreadable fragment is decoded from the
-block's other fragments, which are verified against the block's checksum. Blocks are rebuilt in parallel, so a device
-syncs many fragments at once.
+This usually runs on the node that will store the fragments. A fragment that only moves is copied from its current
+device. A missing or unreadable fragment is decoded from the block's other fragments, which are verified against the
+block's checksum. Blocks are rebuilt in parallel, so a device syncs many fragments at once.
 
 Invariants:
 * This module chooses no device, changes no metadata and deletes nothing. A late or repeated order therefore leaves
@@ -51,7 +51,10 @@ Blocks not started by then are returned to the leader, so that throttling does n
 WRITE_SHARE = 0.8
 """The share of a request's time for reading and writing. The rest is for reading the new fragments back."""
 CHARGE_BYTES_MIN = BLOCK_BYTES // 16
-"""The minimum size that a block counts as in the byte budget. This limits how many small blocks run at once."""
+"""The minimum size that a block counts as, in the limit on bytes being rebuilt at once.
+
+This limits how many small blocks run at once.
+"""
 
 _FragmentData: TypeAlias = tuple[Buffer, Sequence[int]]
 """The bytes of a fragment and the checksums of its pages."""
@@ -95,7 +98,8 @@ class Rebuilder:
     async def rebuild(self, order: RebuildOrder, *, deadline: float) -> RebuildReport:
         """Rebuilds the requested blocks, skipping those that cannot start promptly.
 
-        Raises InvalidArgument, or Conflict blocks.order_too_new if this node does not know the layout or a device yet.
+        Raises InvalidArgument for a malformed request. Raises Conflict blocks.order_too_new if the request names a
+        device or a layout (placement table) that this node does not know yet.
         """
         now = self._clock.monotonic()
         run = _Run(

@@ -1,4 +1,7 @@
-"""The rebuild request that a shard's leader sends to the node that will store the fragments, and its response."""
+"""Defines the request to rebuild fragments, and its response.
+
+The leader of a metadata shard sends the request to the node that will store the fragments.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +35,11 @@ class BlockOrder:
 
 @frozen
 class RebuildOrder:
-    """A rebuild request planned with `layout_epoch`. It is `urgent` if one more loss makes a block unreadable."""
+    """A request to rebuild fragments of several blocks.
+
+    `layout_epoch` is the version of the placement table that the leader planned with. The request is `urgent` if one
+    more loss would make a block unreadable.
+    """
 
     blocks: tuple[BlockOrder, ...]
     layout_epoch: LayoutEpoch

@@ -1,7 +1,7 @@
 """Decides whether all data on a set of devices can be rebuilt from the other devices.
 
-The layouts and the redundancy profiles in use are usually enough to prove this. Individual blocks are examined only if
-the layout shows that some of them could be lost.
+The placement tables (layouts) and the redundancy profiles in use are usually enough to prove this. Individual blocks
+are examined only if a layout shows that some of them could be lost.
 """
 
 from __future__ import annotations
@@ -31,9 +31,10 @@ _NO_BLOCK = BlockId(bytes(BLOCK_ID_BYTES))
 
 
 class RebuildChecker:
-    """Checks whether absent devices can be rebuilt from the devices that respond.
+    """Checks whether the data on absent devices can be rebuilt from the devices that respond.
 
-    A failed check is repeated with backoff. Any change to a device resets the backoff.
+    After a negative result, the same check returns False without running until a backoff delay has passed. Any change
+    to a device resets the backoff.
     """
 
     def __init__(self, *, shards: Shards, topology: Topology, recount: Recount, clock: Clock) -> None:
@@ -123,7 +124,8 @@ class RebuildCheck:
     def _is_row_lost(self, row: StoredBlock) -> bool:
         """Returns whether the block would be lost.
 
-        A fragment marked as missing cannot be used to rebuild, but an absent device may still have it.
+        A fragment that is marked as missing cannot be used to rebuild. But if its device is absent, the fragment may
+        still be there. The block then counts as having data on the absent devices.
         """
         homes = locate_fragments(self.topology, replace(row, missing=()))
         maybe_held = [homes[index] for index in row.missing if homes.get(index) in self.absent]

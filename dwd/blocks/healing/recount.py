@@ -32,7 +32,8 @@ class FragmentState(Enum):
 class BlockState:
     """The actual state of a block's fragments, as their devices report it.
 
-    `fragments[i]` holds the device and state of fragment i. The device is None if the row marks it missing.
+    `fragments[i]` holds the device and state of fragment i. The device is None if the block's metadata marks the
+    fragment as missing.
     """
 
     stored: StoredBlock
@@ -57,7 +58,10 @@ class Recount:
     async def fetch_block_states(
         self, rows: Sequence[StoredBlock], *, verify: bool, deadline: float
     ) -> list[BlockState]:
-        """Returns the state of each block, in order. Raises Unavailable if this node lacks a layout."""
+        """Returns the state of each block, in order.
+
+        Raises Unavailable if this node lacks the placement table (layout) that a block uses.
+        """
         row_places = [locate_fragments(self._topology, row) for row in rows]
         expected: dict[DeviceId, list[BlockId]] = {}
         for row, places in zip(rows, row_places, strict=True):

@@ -77,8 +77,8 @@ class Reencoder:
     ) -> ReencodeResult:
         """Re-encodes the block with `scheme`, and records `wanted` as the desired profile in its row.
 
-        Returns GONE if the block was deleted or changed meanwhile. Raises LeaseLost, read and write errors, and any
-        other error from `commit`.
+        Returns GONE if the block was deleted or changed meanwhile. Raises the errors of reading and writing the block,
+        and any other error from `commit`, such as LeaseLost.
         """
         old, owner = owned.stored, Owner(bucket=owned.bucket, key=owned.key)
         budget, is_recall = self._store.background, is_remote_tier(old.profile)
@@ -127,10 +127,10 @@ class Reencoder:
     async def upgrade(
         self, catalogue: BlockCatalogue, group: GroupId, owned: OwnedBlock, *, deadline: float
     ) -> ReencodeResult | None:
-        """Re-encodes a block with its desired profile, if enough devices are now available.
+        """Re-encodes a block with the profile in its `wanted` field, if enough devices are now available.
 
-        Uses a fallback profile if the layout has become too small for the current one. Returns None if neither applies.
-        Raises the same errors as `reencode`.
+        If the cluster now has too few devices for the block's current profile, it uses an equally durable profile with
+        fewer fragments. Returns None if neither applies. Raises the same errors as `reencode`.
         """
         old = owned.stored
         if old.wanted == old.profile:

@@ -1,8 +1,9 @@
 """Restores the redundancy of blocks and moves them to the newest layout, with one procedure for both.
 
-The leader of the block's metadata shard chooses a device for each fragment, and asks the device's node to rebuild the
-fragment (`dwd.blocks.healing.rebuild`). The new fragments are written and read back. Then the block's row is updated by
-compare-and-swap, and only then are the old copies deleted. Each step runs once for a whole batch of blocks.
+A layout is a version of the table that assigns blocks to devices. The leader of the block's metadata shard chooses a
+device for each fragment, and asks the device's node to rebuild the fragment (`dwd.blocks.healing.rebuild`). The new
+fragments are written and read back. Then the block's metadata row is updated by compare-and-swap, and only then are the
+old copies deleted. Each step runs once for a whole batch of blocks.
 
 These invariants make it safe to interrupt a repair, or to run several at once:
 * A row gains a location only after a copy was written there for that same change. A copy left over from an earlier
@@ -233,7 +234,8 @@ class Repairer:
     ) -> list[RebuiltBlock | None]:
         """Sends a rebuild request, and returns a report for each block, or None if it was not started.
 
-        An unresponsive node counts as a refusal by its device, unless the block also has other target devices.
+        If the node does not respond, a block with one target device is reported as refused, so another device is tried.
+        A block with several target devices is reported as failed, so this node rebuilds it instead.
         """
         order = RebuildOrder(blocks=tuple(blocks), layout_epoch=batch.layout.epoch, urgent=batch.urgent)
         now = self._clock.monotonic()

@@ -1,4 +1,4 @@
-"""Logs every repair and move on this node: the block, the cause, what was read and written, and the result.
+"""Logs every block repair and move on this node: the block, the cause, what was read and written, and the result.
 
 The log is heal.sqlite in the data directory. It has one row per attempt, except that repeated failures of one block
 share a row. Its size and the age of its rows are limited. Entries are buffered in memory and written in batches, off

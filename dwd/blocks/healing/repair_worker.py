@@ -37,7 +37,8 @@ BATCH_SECONDS = BLOCK_COPY_SECONDS_MAX
 BATCHES_MAX = 24
 """A soft limit on running batches.
 
-At the limit, only devices without a batch get a new one, so concurrency still grows with the device count.
+At the limit, a target device gets a new batch only if it has none running. A cluster with more devices can thus still
+repair more at once.
 """
 TARGETS_MAX = 256
 TARGET_BATCHES_MAX = 3
@@ -81,7 +82,7 @@ class Healed:
     recent: deque[tuple[float, int]] = field(default_factory=lambda: deque(maxlen=RECENT_MAX))
     """The monotonic time and bytes written of each recent repair."""
     untold: Counter[tuple[Cause, GroupId]] = field(default_factory=Counter)
-    """Counts the fully repaired blocks that are not yet recorded in the event history."""
+    """The fully repaired blocks that are not yet reported in the cluster's event history, by cause and shard."""
 
     def rate(self, now: float) -> tuple[float, float]:
         """Returns the recent repair rate as (bytes per second, blocks per second)."""
@@ -113,7 +114,7 @@ class RepairWorker:
         self._walker, self._repair_log, self._clock = walker, ledger, clock
         self._tasks = Tasks(self.name, lambda _name, _error: None)  # `work` raises what a batch raised
         self._batches: dict[asyncio.Task[None], tuple[DeviceId | None, bool]] = {}
-        """The target of each running batch, and whether it is urgent."""
+        """The target device of each running batch, and whether the batch is urgent."""
         self.healed = Healed()
 
     async def work(self) -> Progress:
@@ -173,7 +174,7 @@ class RepairWorker:
             _ = self._queue.parked.pop(block, None)
 
     async def _repair(self, items: Sequence[Item], began: float) -> list[tuple[OwnedBlock, RepairResult]]:
-        """Reloads the blocks' rows, since the queued ones may be stale, and repairs the blocks."""
+        """Reloads the blocks' metadata rows, since the queued copies may be stale, and repairs the blocks."""
         group, urgent = items[0].group, items[0].urgency is Urgency.EXPOSED
         current = await self._catalogue.find(group, tuple(item.block for item in items), deadline=began + CALL_SECONDS)
         results = await self._repairer.repair(group, current.blocks, deadline=began + BATCH_SECONDS, urgent=urgent)
@@ -238,9 +239,9 @@ class RepairWorker:
 
 
 class ReportWorker:
-    """Marks the fragments that reads found damaged as missing in their blocks' rows.
+    """Takes the fragments that reads found damaged, and marks them as missing in their blocks' metadata rows.
 
-    The shard's leader, which may be another node, then repairs them.
+    The leader of the metadata shard, which may be another node, then repairs them.
     """
 
     name = "blocks.reports"
