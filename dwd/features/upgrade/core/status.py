@@ -31,7 +31,10 @@ class Waits(StrEnum):
     OPERATOR = "operator"
     """The upgrade has stopped partway and needs an operator."""
     FINALIZING = "finalizing"
-    """Every node runs the new release, but nobody has started or scheduled finalization."""
+    """Every node runs the new release, but nobody has started or scheduled finalization.
+
+    Finalization is the step that enables the new release's data formats.
+    """
 
 
 @frozen

@@ -1,4 +1,7 @@
-"""Defines an upgrade as the control group stores it: its spec, its phase, and the progress of each node.
+"""Defines an upgrade as the control Raft group stores it: its spec, its phase, and the progress of each node.
+
+An upgrade first switches one node, the canary, and observes it for a while (the soak test). The other nodes follow. The
+last step, finalization, raises the cluster's active version, which decides which data formats the nodes may use.
 
 Hazard: during an upgrade, both the old and the new release read these stored classes (`dwd.meta.records`). Fields may
 be added, but never removed or changed.
@@ -16,13 +19,17 @@ from dwd.base.releases import SERIES, THIS_SERIES, Release
 SOAK_SECONDS = 600
 LEAVE_SECONDS = 5
 UPGRADES = "upgrade.run"
-"""The kind of the records that hold an `Upgrade`."""
+"""The type name of the stored records that hold an `Upgrade`."""
 ROLL, ROLLBACK, FINALIZE = "upgrade.roll", "upgrade.rollback", "upgrade.finalize"
 """The kinds of the jobs that work on an upgrade."""
 
 
 class Method(StrEnum):
-    """How nodes change their binary."""
+    """How nodes change their release.
+
+    With SLOTS, each node's supervisor process switches between locally installed releases. With HOOK, a program that
+    the operator supplies does it. With KUBERNETES, the image of the StatefulSet is changed.
+    """
 
     SLOTS = "slots"
     HOOK = "hook"
@@ -127,7 +134,7 @@ class Upgrade:
 
     @property
     def is_patch(self) -> bool:
-        """True if the upgrade stays within one series, so there is nothing to finalize."""
+        """True if the upgrade changes only the patch number, as in 1.2.0 to 1.2.1. It then needs no finalization."""
         return Release.parse(self.source).series == Release.parse(self.order.target).series
 
     @property
@@ -149,19 +156,19 @@ class Stage(StrEnum):
     """The progress of one node. The stages follow each other in this order, unless the node fails."""
 
     LEAVING = "leaving"
-    """The node transfers its leaderships and leaves the load balancers."""
+    """The node transfers its Raft leaderships, and waits for load balancers to stop sending it requests."""
     SWITCHING = "switching"
     """The node drains its connections, stops, and starts with the other release."""
     CATCHING_UP = "catching up"
     HEALING = "healing"
-    """The node serves again, and receives the fragments that it missed."""
+    """The node serves again, and receives the data fragments that were written while it was down."""
     DONE = "done"
     FAILED = "failed"
 
 
 @frozen
 class NodeUpgrade:
-    """One node's change of release. An upgrade keeps the latest record per node and direction."""
+    """One node's change of release. Each node has at most one for an upgrade, and one for its rollback."""
 
     node: str
     """The node's name."""
@@ -184,11 +191,17 @@ class NodeUpgrade:
     Once the supervisor reports a different time, the switch has happened and is not requested again.
     """
     crashes_before: int | None = None
-    """The node's crash count when the release was retried. Only later crashes count."""
+    """The node's crash count at the start of a retry with the same release. Only later crashes fail the retry.
+
+    It is None if this is not a retry.
+    """
     short_before: int = 0
-    """The number of blocks that lacked fragments before the node left."""
+    """The number of blocks that already lacked fragments before the node stopped. HEALING may leave that many."""
     tries: int = 0
-    """The number of job runners that have started a hook call for the node."""
+    """The number of attempts to run the operator's hook program for this node.
+
+    It rises each time the upgrade job restarts or moves to another node before the switch is done.
+    """
 
     @property
     def under_way(self) -> bool:
@@ -201,11 +214,13 @@ class NodeUpgrade:
 
 
 def choose_defaults_version(newest: Upgrade | None, active: int) -> int:
-    """Returns the cluster version that determines default values. This is normally the active version.
+    """Returns the cluster version whose default setting values apply. This is normally the active version.
 
-    If every node has completed an upgrade that is not yet finalized, the version of the upgrade's target applies
-    instead. This requires that the target's version is higher, and that the target is not in this binary's own release
-    series.
+    The version of the newest upgrade's target release applies instead if all of these are true:
+
+    * Every node has completed that upgrade, but it is not yet finalized.
+    * The target's version is higher than the active version.
+    * The target's major and minor version differ from those of this binary.
     """
     if newest is None or newest.phase not in {Phase.UPGRADED, Phase.FINALIZING}:
         return active

@@ -1,11 +1,11 @@
 """Decides which nodes change their release next. A wave is a set of nodes that restart together.
 
-The order is recomputed before each wave, because leaderships move. A partly upgraded zone is finished first, and the
-zone of the control group's leader comes last. Within a zone, nodes that lead few Raft groups come before nodes that
-lead many. The control group's leader comes last of all, in a wave of its own.
+The order is recomputed before each wave, because Raft leaderships move. A partly upgraded zone is finished first. The
+zone with the leader of the control Raft group comes last. Within a zone, nodes that lead few Raft groups come before
+nodes that lead many. The control group's leader comes last of all, in a wave of its own.
 
-All nodes of a wave are in one failure domain, of a kind whose loss every bucket is configured to survive. A wave never
-contains more than a third of the nodes.
+All nodes of a wave are in one failure domain, such as one zone. Every bucket is configured to survive the loss of such
+a domain. A wave of several nodes never contains more than a third of the cluster.
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ SHARE_MAX = 3
 
 
 def choose_canary(snapshot: ClusterSnapshot, target: str, *, wanted: str, sequence: Sequence[str] | None) -> str:
-    """Chooses the canary, preferring a node that already runs the target. `sequence` is the order that the platform
-    requires, if any.
+    """Chooses the canary, which is the first node to upgrade. A node that already runs `target` is preferred.
 
-    Raises InvalidArgument where the `wanted` node cannot be the canary.
+    `wanted` is the operator's choice, if any. `sequence` is the node order that the platform requires, if any. Raises
+    InvalidArgument if the `wanted` node cannot be the canary.
     """
     nodes = sorted(snapshot.nodes.values(), key=lambda node: natural_sort_key(node.name))
     ahead = [node.name for node in nodes if node.release == target]

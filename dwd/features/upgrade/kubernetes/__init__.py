@@ -1,4 +1,4 @@
-"""Lets a node run as a pod of the Helm chart.
+"""Lets a node run as a Kubernetes pod that dwd's Helm chart creates.
 
-A pod joins the cluster through `join_secret`. An upgrade uses `switcher` to patch the StatefulSet.
+The module `join_secret` lets a pod join the cluster. The module `switcher` upgrades pods by patching their StatefulSet.
 """

@@ -1,4 +1,4 @@
-"""The section of dwd.toml for a node that is a pod."""
+"""Defines the `[kubernetes]` section of dwd.toml, for a node that runs as a pod."""
 
 from __future__ import annotations
 

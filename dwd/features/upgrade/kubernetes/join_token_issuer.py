@@ -1,4 +1,7 @@
-"""Issues join tokens to the pods that request one in the join Secret."""
+"""Issues the tokens that new pods need to join the cluster.
+
+A pod requests and receives its token through a shared Kubernetes Secret (`JoinSecret`).
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,8 @@ TOKEN_MINUTES = 5
 class JoinTokenIssuer:
     """A worker that answers token requests.
 
-    Only the control group's leader polls, so the load on the API server does not grow with the cluster.
+    Only the leader of the control Raft group polls the Secret, so the load on the Kubernetes API server does not grow
+    with the cluster.
     """
 
     name = "kubernetes.usher"

@@ -8,9 +8,10 @@ from dwd.features.upgrade.kubernetes.core.objects import Document, Resource
 
 
 class ApiServer(Protocol):
-    """The Kubernetes API. Every call has a deadline and names one object, so the chart can grant rights by name.
+    """The Kubernetes API. Every call has a deadline.
 
-    Raises NotFound, Conflict (the object has changed), PermissionDenied, InvalidArgument and Unavailable.
+    Each call accesses one named object, so the Helm chart can limit dwd's permissions to those names. Calls raise
+    NotFound, Conflict (the object has changed), PermissionDenied, InvalidArgument or Unavailable.
     """
 
     async def get(self, resource: Resource, name: str) -> Document: ...

@@ -1,4 +1,7 @@
-"""Builds the join-token issuer and the release switcher of a node that is a pod. Other nodes import neither."""
+"""Builds the components that issue join tokens and switch releases on a node that runs as a Kubernetes pod.
+
+Nodes outside Kubernetes never import this module.
+"""
 
 from __future__ import annotations
 

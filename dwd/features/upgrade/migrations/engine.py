@@ -2,8 +2,8 @@
 
 Invariants:
 * Each migration is applied once and in order. Every group enforces this itself (`dwd.meta.core.migrations`).
-* The control group changes its version first, both in an upgrade and in a rollback. Features read the control group's
-  version to decide what they may use, and the other groups follow that version.
+* Each group has a data format version. The control group, which holds cluster-wide state, changes its version first,
+  both in an upgrade and in a rollback. Features read that version to decide what they may use. The other groups follow.
 * A rollback ends only when no replica and no Raft log holds data or commands of a later version.
 """
 
@@ -38,14 +38,11 @@ LOOK_SECONDS = 0.5
 SURVEYS_MAX = 5
 ASKED_AT_ONCE = 32
 ROWS_PER_SECOND = 30_000
-"""The default migration rate.
-
-The verification pass uses a fifth of this rate, because verifying a row counts as a quarter of migrating it.
-"""
+"""The default migration rate. A fifth of it goes to verifying, as a verified row counts as a quarter of a row."""
 BATCH_ROWS = 250
-"""The initial number of rows per batch, which costs about as much as three small writes.
+"""The initial number of rows per batch. A batch of this size costs about as much as three small writes.
 
-A client's command waits for at most one batch.
+A client's write to the same group is delayed by at most one batch.
 """
 BATCH_ROWS_MAX = 1_000
 """The maximum number of rows per batch.
@@ -83,10 +80,7 @@ class MigrationEngine:
         self.newest = known.newest
 
     async def ledger(self, group: GroupId) -> Ledger:
-        """Returns the group's migration history.
-
-        Release 1.0 has no such history, so while any node runs it, this returns an empty one without a query.
-        """
+        """Returns the group's migration history. It is empty while any node runs release 1.0, which keeps none."""
         active, nodes = self._meta.version(CONTROL_GROUP), self._meta.view.topology().nodes
         if active < commands.VERSION and any(row.version_newest < commands.VERSION for row in nodes):
             return Ledger(version=active, index=LogIndex(0), rows=())
@@ -242,8 +236,9 @@ class MigrationEngine:
     async def _truncate_logs(self, version: int, marks: dict[GroupId, LogIndex]) -> str:
         """Truncates the Raft logs on all nodes. Returns what blocks this, or an empty string when done.
 
-        A node proposes newer commands while any of its replicas has the newer version. So the truncation indexes in
-        `marks` are read only after all replicas are downgraded.
+        `marks` stores the index through which each log is truncated. A node may propose commands of the newer version
+        until all its replicas are downgraded. The indexes are therefore read only after every replica is downgraded, so
+        that no such command comes after them.
         """
         topology = await self._read_topology()
         for row, reply in (await self._query_versions(topology)).items():
@@ -342,8 +337,8 @@ def _lacks_version(reply: NodeVersions | DwError, version: int) -> bool:
 class Walker:
     """Migrates one group to a version in rate-limited batches, under a job's lease.
 
-    Progress is stored in the group's migration history, so any runner can resume. Raises whatever queries, proposals or
-    migrations raise.
+    Progress is stored in the group's migration history, so another node can resume the job. Errors from Raft reads and
+    writes, and from the migrations, are passed on.
     """
 
     def __init__(

@@ -54,9 +54,10 @@ class LocalMigrations:
             stop.set()
 
     async def cut_logs(self, marks: Mapping[GroupId, LogIndex]) -> None:
-        """Truncates every local log through its index in `marks`, so those entries are never applied or sent again.
+        """Truncates each local Raft log through its group's index in `marks`.
 
-        Raises Busy, or whatever reads and compaction raise, until all are truncated.
+        Those entries can then never be applied or sent again. Raises Busy if a log cannot be truncated yet, and passes
+        on errors from reads and compaction. The caller retries until the call succeeds.
         """
         for group in self._host.groups():
             status = self._host.status(group)

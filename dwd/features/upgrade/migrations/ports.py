@@ -34,7 +34,7 @@ class NodeVersions:
     """A daemon's report on its binary and its replicas."""
 
     checksums: Mapping[int, str]
-    """The checksum of each cluster version's migrations, keyed by version (`Versions.checksum`).
+    """A checksum of the migrations that belong to each data format version, keyed by version (`Versions.checksum`).
 
     It covers the versions that the binary knows and that have migrations.
     """

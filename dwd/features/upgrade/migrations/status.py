@@ -14,7 +14,7 @@ from dwd.meta.core.migrations.commands import Ledger
 class State(StrEnum):
     PENDING = "pending"
     RUNNING = "running"
-    """Some groups have begun or finished the migration, and others have not."""
+    """At least one Raft group has begun the migration, but not all groups have finished it."""
     GOING_BACK = "going back"
     APPLIED = "applied"
     CHANGED = "changed"
@@ -43,7 +43,7 @@ class DryRun:
     """The result of running the pending migrations on copies of the Raft groups."""
 
     groups: int
-    """The number of groups copied. A group is skipped if no row in it would be read or changed."""
+    """The number of groups copied. A group is skipped if the migrations would read or change none of its data."""
     rows: int
     seconds: float
     """How long the work itself took on the copies."""

@@ -1,4 +1,7 @@
-"""Lists every offline migration ever released, oldest first. Never change or remove an entry."""
+"""Lists every offline migration ever released, oldest first. Never change or remove an entry.
+
+An offline migration changes a node's local files, rather than data that Raft replicates.
+"""
 
 from __future__ import annotations
 

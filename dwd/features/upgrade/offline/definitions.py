@@ -1,4 +1,8 @@
-"""Defines offline migrations as data, so that their checksums survive code formatting and new Python versions."""
+"""Defines offline migrations, which change a node's local files: its SQLite stores and its settings file.
+
+Each migration has a checksum, which must never change. Migrations are therefore described as data rather than code, so
+that reformatting or a new Python version cannot affect the checksum.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +37,10 @@ class Way:
 
 @frozen
 class Reformatting:
-    """Migrates a device index or the metrics archive from `format - 1` to `format`."""
+    """Migrates one kind of SQLite store from `format - 1` to `format`.
+
+    The store is either the index of a storage device or the metrics archive.
+    """
 
     number: int
     name: str

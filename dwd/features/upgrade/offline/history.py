@@ -1,4 +1,6 @@
-"""Records the offline migrations that this node has applied. There is one record file per migration and migrated file.
+"""Records the migrations that this node has applied to its local files, such as its SQLite stores.
+
+For each migration, there is one record per file that it changed:
 
     data_dir/migrations/NUMBER-DIGEST.json    an `Applied`; DIGEST is the digest of the migrated file's path
 

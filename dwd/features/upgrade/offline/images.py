@@ -51,9 +51,10 @@ class Images:
     def snapshot_database(self, original: Path, name: str) -> Path:
         """Takes a snapshot of a SQLite database as of one commit, and returns its path.
 
-        A read transaction stays open meanwhile. Pages that a checkpoint moves into the file thus remain in the
-        write-ahead log, which is copied last. If the daemon locks the database exclusively, no transaction is possible,
-        and the snapshot may be damaged.
+        It copies the database file first, and then the write-ahead log. A checkpoint may change the file during the
+        copy. A read transaction is therefore kept open, which keeps the changed pages in the log too.
+
+        If the daemon locks the database exclusively, no transaction is possible, and the snapshot may be damaged.
         """
         with _translate_errors(original), original.open("rb") as source, ExitStack() as stack:
             with suppress(apsw.Error):
@@ -106,7 +107,7 @@ def open_image_directory(directory: Path, *, patient: bool = False) -> Iterator[
 
 
 def remove_stale_images(directory: Path) -> None:
-    """Removes the images that a killed trial left. Ignores a running trial, and never raises."""
+    """Removes the images that a killed process left. Does nothing if `directory` is in use, and never raises."""
     with suppress(DwError, OSError):
         if portable.exists(directory / _TAKEN):
             with open_image_directory(directory):

@@ -100,7 +100,8 @@ class Migrator:
     def dry_run(self, stores: Sequence[Store], version: int, images: Images) -> list[Run]:
         """Tests migrations on snapshots of the stores, so the daemon may be running.
 
-        It covers the migrations needed at `version`, and those that finalizing the upgrade will need.
+        If a store's format is too new for `version`, it tests reverting that store. Otherwise it tests every pending
+        migration, including those that run only after the upgrade is finalized.
         """
         runs = list[Run]()
         for number, store in enumerate(stores):
@@ -122,7 +123,7 @@ class Migrator:
     def rename_settings(self, path: Path, version: int, *, dry_run: bool) -> list[Run]:
         """Renames the keys in the settings file to the names used at `version`. Pass the result to `record`.
 
-        A dry run also tries the renamings due at finalization. Raises StorageFailed, InvalidArgument, Conflict.
+        A dry run also tries the renamings of later versions. Raises StorageFailed, InvalidArgument or Conflict.
         """
         began, renamings = self.clock.monotonic(), self.catalogue.renamings
         try:
@@ -149,7 +150,7 @@ class Migrator:
     def record(self, runs: Sequence[Run]) -> None:
         """Records the results of `rename_settings` in the history.
 
-        This is separate because the settings file and the history have different owners.
+        This is a separate call because the settings file and the history belong to different system users.
         """
         for run in runs:
             if run.direction is Direction.FORWARD:
@@ -173,7 +174,10 @@ class Migrator:
                 return
 
     def _read_format(self, store: Store) -> int:
-        """Returns the store's format, or 0 if it is missing or damaged, in which case its owner recreates it."""
+        """Returns the store's format, or 0 if the store is missing or damaged.
+
+        Such a store needs no migration, because the component that uses it will create it again.
+        """
         with suppress(Corrupt):
             return read_store_format(store.path, self.vfs) if self.files.exists(store.path) else 0
         return 0
@@ -326,9 +330,10 @@ def _connect(path: Path, vfs: str) -> apsw.Connection:
 
 @contextmanager
 def _transaction(db: apsw.Connection) -> Iterator[None]:
-    """Runs a transaction. After a failure, closing the connection rolls it back.
+    """Runs a transaction, and commits it unless the block raises.
 
-    An explicit rollback here would hide a disk-full error.
+    After a failure, the caller rolls back by closing the connection. An explicit ROLLBACK could raise its own error,
+    which would hide a disk-full error.
     """
     db.execute("BEGIN IMMEDIATE")
     yield

@@ -16,7 +16,8 @@ _PROBE = "dwd_renaming_probe"
 def rename_toml_keys(text: str, names: Iterable[tuple[str, str]]) -> str:
     """Returns the text with the first name of each pair replaced by the second.
 
-    Raises InvalidArgument (no TOML), and Conflict where the file has both names of a pair.
+    Raises InvalidArgument if the text is not valid TOML, or if a name cannot be replaced. Raises Conflict if the text
+    has both names of a pair.
     """
     for former, new in names:
         text = _rename(text, former, new)

@@ -1,9 +1,11 @@
 """Runs this region's side of a multi-region upgrade.
 
 An admin of this region first consents to the upgrade. A coordinating job, which may run in another region, then claims
-this region, meaning that it takes exclusive control of the region's upgrade. The job upgrades the region, and sets the
-traffic weight that load balancers use for it. Each region stores its own weight outside the federation config. Changing
-a weight therefore does not need a majority of the regions.
+this region. That gives the job exclusive control of the region's upgrade.
+
+The job upgrades the region, and sets its traffic weight: the percentage of its usual traffic that load balancers send
+to it. Each region stores its own weight, outside the configuration that all regions share. Changing a weight therefore
+needs no agreement from a majority of the regions.
 """
 
 from __future__ import annotations
@@ -54,7 +56,7 @@ PLAN_SECONDS = PREFLIGHT_SECONDS + ASK_SECONDS
 class RegionAgent:
     """Sends and handles the requests of a multi-region upgrade. It is stateless.
 
-    Its coroutines raise the errors that they name, and whatever proposals and queries raise.
+    Besides the errors that they document, its async methods pass on errors from Raft reads and writes.
     """
 
     def __init__(
@@ -68,7 +70,7 @@ class RegionAgent:
         series: Callable[[], Series],
         clock: Clock,
     ) -> None:
-        """`misses` says which SLOs this region has missed since a time in Unix seconds."""
+        """Creates the agent. `misses` describes the SLOs that this region has missed since a time in Unix seconds."""
         self._links, self._federation, self._jobs, self._misses, self._clock = links, federation, jobs, misses, clock
         self._series = series
         self._consents = Records(CONSENTS, Consent, meta=meta, clock=clock)
@@ -108,13 +110,17 @@ class RegionAgent:
         )
 
     async def withdraw(self) -> Consent:
-        """Removes this region from any regional rollout, and restores its full weight. Its own upgrade continues."""
+        """Withdraws this region from any multi-region upgrade, and restores its full traffic weight.
+
+        An upgrade that is already running inside this region continues.
+        """
         return await self._change(claims.withdraw_consent)
 
     async def check_region_versions(self, versions: PreflightResult, target: Release) -> PreflightResult:
-        """Adds a check of the other regions to the pre-flight result `versions`.
+        """Extends the pre-flight result `versions` with a check of the other regions' releases.
 
-        The result fails if a region would be two release series behind `target`. An unreachable region adds a warning.
+        The result fails if a region would be two or more release series (major.minor) behind `target`. An unreachable
+        region only adds a warning.
         """
         federation = self._federation()
         if federation is None or not versions.passed or target.series == self._series().name:
@@ -138,7 +144,10 @@ class RegionAgent:
         return versions
 
     async def _query_series(self, region: Region) -> str:
-        """Returns the region's series, or an empty string if it is unreachable. Retries once in case a node hangs."""
+        """Returns the release series, such as "1.2", whose data formats a region uses.
+
+        Returns an empty string if the region is unreachable. It retries once, in case one node hangs.
+        """
         for _ in range(2):
             try:
                 answer = await self._links.ask(region, AskClaimant(), deadline=self._clock.monotonic() + SERIES_SECONDS)
@@ -196,7 +205,7 @@ class RegionAgent:
         return replace(claimant, series=self._series().name)
 
     async def _claim(self, asker: Region, warrant: Warrant, percent: int | None) -> Claim:
-        """Claims this region for a job, which adopts any running upgrade to the same release."""
+        """Claims this region for a job. If an upgrade to the same release has already begun here, the job adopts it."""
         newest = await self._upgrades.newest()
         adopted = _get_phase_for_target(newest, warrant.target) is not None
         after = 0 if newest is None else newest.number - adopted

@@ -66,7 +66,7 @@ TOO_OLD = "upgrade.region_too_old"
 
 
 class RegionsKind:
-    """Implements `JobKind`. It runs in any region."""
+    """Implements the job "upgrade.regions" as a `JobKind`. Any region can run the job."""
 
     name = REGIONS
 
@@ -105,7 +105,7 @@ class RegionsKind:
 
 
 class _RolloutRun:
-    """Carries out a multi-region upgrade for the runner that holds the job's lease."""
+    """Carries out a multi-region upgrade on the node that holds the job's lease."""
 
     def __init__(self, job: RunningJob, agent: RegionAgent, rollouts: RolloutStore, failover: FailoverContext) -> None:
         self._job, self._agent, self._rollouts, self._failover = job, agent, rollouts, failover
@@ -115,9 +115,10 @@ class _RolloutRun:
         self._warrant = Warrant(target=self.target, job=job.id, epoch=job.fence.epoch)
 
     async def claim_regions(self) -> None:
-        """Claims all regions before any is upgraded.
+        """Claims all regions, which gives this job exclusive control of their upgrades.
 
-        This keeps a job in another region from moving traffic away from a second region at the same time.
+        This is done before any region is upgraded. Another job then cannot move traffic away from a second region at
+        the same time.
         """
         await self._rollouts.open(self._job, self._planned)
         for name in self.regions:
@@ -138,9 +139,10 @@ class _RolloutRun:
             step = await self._read_step(name)
 
     async def end(self, reason: str) -> None:
-        """Ends the rollout: releases all claimed regions, and marks those in progress as failed with `reason`.
+        """Releases all claimed regions, and marks those in progress as failed with `reason`.
 
-        A failure to release a region is raised only if it is retryable and the region's traffic may still be reduced.
+        Errors from releasing a region are normally ignored. A retryable error is raised if the region's traffic may
+        still be reduced, so that the release is tried again.
         """
         rollout = await self._rollouts.find_by_job(self._job.id)
         for leg in rollout.legs if rollout else ():
@@ -260,7 +262,10 @@ class _RolloutRun:
         return region, list_takeover_regions(matrix, region)
 
     async def _send_retryable(self, name: str, request: Ask[A]) -> A:
-        """Sends a request, and makes a pre-flight failure retryable so that an operator can fix it or cancel."""
+        """Sends a request to a region, and turns a failed pre-flight check into a retryable error.
+
+        The job then keeps trying instead of failing, so an operator can fix the cause or cancel the job.
+        """
         try:
             return await self._ask(name, request)
         except SafetyRefused as error:
@@ -280,7 +285,10 @@ class _RolloutRun:
         return (await self._rollouts.find_by_job(self._job.id) or self._planned).get_step(name)
 
     async def _save_stage(self, leg: RegionStep, *, stage: RegionStage, percent: int = FULL, reason: str = "") -> str:
-        """Stores the region's new stage. Returns an empty blocker, so that the next poll follows at once."""
+        """Stores the region's new stage.
+
+        Returns an empty string, which tells the caller that there is nothing to wait for.
+        """
         entered = RegionStep(region=leg.region, in_place=leg.in_place, stage=stage, percent=percent, reason=reason)
         approvals = () if stage is RegionStage.UPGRADING else leg.approvals
         await self._rollouts.change_step(self._job, leg.region, lambda _: replace(entered, approvals=approvals))

@@ -1,4 +1,8 @@
-"""Defines the requests that the coordinator of a multi-region upgrade sends to each region, including its own."""
+"""Defines the requests that the job of a multi-region upgrade sends to each region, including its own.
+
+The job first claims a region, which gives it exclusive control of that region's upgrade. It can then set the region's
+weight, which is the percentage of its usual traffic that the region receives.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,10 @@ class RegionPlan:
 
 @frozen
 class PlanRegion(Ask[RegionPlan]):
-    """Asks a region to plan "upgrade.roll" with these arguments. Raises whatever its pre-flight raises."""
+    """Asks a region to plan the job "upgrade.roll" with these arguments.
+
+    The request fails if the region's pre-flight checks fail.
+    """
 
     arguments: tuple[JobArgument, ...]
 
@@ -44,19 +51,19 @@ class RollRegion(Ask[RegionProgress]):
 
 @frozen
 class DismissRegion(Ask[RegionProgress]):
-    """Ends the claim of a job, which gives the region its full weight. Another job's claim stays."""
+    """Ends the requesting job's claim, which restores the region's full weight. It never ends another job's claim."""
 
     warrant: Warrant
 
 
 @frozen
 class Claimant:
-    """The job that has claimed a region, and the region that runs it. Both are empty where there is none."""
+    """The job that has claimed a region, and the region that runs that job. Both are empty if there is no claim."""
 
     region: str = ""
     job: int = 0
     series: str = field(default="", compare=False)
-    """The series at which the responding region is finalized. Release 1.1 leaves it empty."""
+    """The release series, such as "1.2", whose data formats the responding region uses. Release 1.1 omits it."""
 
 
 @frozen

@@ -1,4 +1,7 @@
-"""Stores the regional rollouts that this region has run, as records in the control group named after their jobs."""
+"""Stores the multi-region upgrades (rollouts) that this region has coordinated.
+
+Each rollout is a record in the control Raft group, keyed by the ID of its job.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,7 @@ KEPT_MAX = 20
 
 
 class RolloutStore:
-    """A stateless store. Its coroutines are linearizable, and raise whatever proposals and queries raise."""
+    """A stateless store. Its async methods are linearizable, and pass on errors from Raft reads and writes."""
 
     def __init__(self, meta: RecordBackend, clock: Clock) -> None:
         self._clock = clock
@@ -41,12 +44,15 @@ class RolloutStore:
         await self._records.trim(KEPT_MAX, fence=job.fence)
 
     async def change_step(self, job: RunningJob, region: str, change: Callable[[RegionStep], RegionStep]) -> RegionStep:
-        """Applies `change` to a region's step, and stores the result together with its event."""
+        """Applies `change` to one region's progress, and stores the result with an event that describes the change."""
         rollout = await self._change(job.id, region, lambda old: old.with_step(change(old.get_step(region))), job.fence)
         return rollout.get_step(region)
 
     async def approve(self, region: str, percent: int, *, by: str) -> RegionalRollout:
-        """Approves a weight in the newest rollout. Raises NotFound, and Conflict unless it awaits approval."""
+        """Approves raising a region's traffic to `percent` of its usual level, in the newest rollout.
+
+        Raises NotFound if there is no rollout, and Conflict if the region is not waiting for this approval.
+        """
         newest, approval = await self.newest(), Approval(percent=percent, by=by, unix_ms=self._clock.unix_ms())
         return await self._change(
             newest.job if newest else 0, region, lambda old: apply_approval(old, region, approval), None

@@ -1,6 +1,7 @@
 """Computes this region's traffic weight: the percentage of its usual clients that load balancers should send to it.
 
-The weight is read from the local replica of the control group, so it is available at once, even without a quorum.
+A multi-region upgrade lowers the weight while it upgrades this region. The weight is read from the local replica of the
+control Raft group, so it is available at once, even without a quorum.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ class Weight:
         self._upgrades = UpgradeStore(meta, clock)
 
     async def compute_percent(self) -> int:
-        """Returns the requested weight, or the full weight while no other region can take the clients."""
+        """Returns the weight that the upgrade job has set, or 100 while no other region can take the clients."""
         view = self._meta.view
         if view.topology_or_none() is None or (federation := view.federation()) is None:
             return FULL
@@ -44,10 +45,10 @@ class Weight:
         return claim.percent if list_takeover_regions(Matrix(federation, outlook), federation.own) else FULL
 
     def _was_rolled_back(self, claim: Claim) -> bool:
-        """Returns whether the claimed upgrade was rolled back.
+        """Returns whether the upgrade that the job in `claim` controls was rolled back.
 
-        The traffic weight is then restored without waiting for the coordinating job. After a rollback, there may be no
-        node left that can update the load balancers.
+        The traffic weight is then restored without waiting for that job. After a rollback, there may be no node left
+        that can update the load balancers.
         """
         upgrade = upgrade_of(claim, self._upgrades.read_cached_history(self._meta.view))
         return upgrade is not None and upgrade.phase is Phase.ROLLED_BACK

@@ -1,5 +1,7 @@
-"""Implements the client and server of the gRPC service "Migrating". `dwd.api.plugins.access` lets only nodes call
-it.
+"""Implements the client and server of the gRPC service "Migrating".
+
+An upgrade job uses it to query a node's data format versions, dry-run migrations, and truncate Raft logs. Only nodes
+may call it (`dwd.api.plugins.access`).
 """
 
 from __future__ import annotations

@@ -24,7 +24,8 @@ ASKED_AT_ONCE = 64
 async def require_compatible_peers(channels: Channels, peers: Iterable[NodeId], active_version: int) -> None:
     """Raises VersionRefused if a responding peer's release is too old to run alongside this one.
 
-    No peer is queried if the active version is already too high for such a release to run.
+    `active_version` is the data format version that the cluster uses. If it is too high for such an old release to run
+    at all, no peer is queried.
     """
     if active_version >= PREVIOUS_SERIES.version:
         return

@@ -1,4 +1,7 @@
-"""Takes a cluster snapshot by asking every daemon for its status. Release 1.0 supports all these calls."""
+"""Collects the status of every daemon into a `ClusterSnapshot`, which an upgrade uses to decide its next step.
+
+It uses only calls that release 1.0 supports, because the nodes may still run an old release.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,7 @@ _GIVEN_UP = frozenset({DeviceState.LOST, DeviceState.RETIRED})
 
 
 async def take_snapshot(channels: Channels, topology: Topology, groups: Sequence[GroupId]) -> ClusterSnapshot:
-    """Queries all nodes. `groups` lists every group that should exist."""
+    """Queries all nodes. `groups` lists every Raft group that should exist."""
     replies: dict[NodeId, pb.NodeStatusReply] = {}
 
     async def fetch_status(row: NodeRow) -> None:
@@ -38,7 +41,7 @@ async def take_snapshot(channels: Channels, topology: Topology, groups: Sequence
 def build_snapshot(
     topology: Topology, groups: Sequence[GroupId], told: Mapping[NodeId, pb.NodeStatusReply]
 ) -> ClusterSnapshot:
-    """Combines the answers. If two nodes claim to lead a group, the one with the higher term wins."""
+    """Builds a snapshot from the nodes' replies. If two nodes claim to lead a Raft group, the higher term wins."""
     names = {hex_id(row.node): row.name for row in topology.nodes}
     claims = sorted(
         (info for reply in told.values() for info in reply.groups if _is_from_leader(info)), key=lambda info: info.term
@@ -95,7 +98,7 @@ def _build_node_snapshot(row: NodeRow, reply: pb.NodeStatusReply | None, devices
 
 
 def _is_from_leader(group: pb.GroupInfo) -> bool:
-    """Returns whether the report comes from the leader, which alone marks a member as the leader."""
+    """Returns whether the report comes from the group's leader. Only a leader's report marks a member as "leader"."""
     return any(member.state == "leader" for member in group.members)
 
 

@@ -1,4 +1,7 @@
-"""Queries the daemons for the pre-flight checks. Release 1.0 supports all these calls."""
+"""Queries the daemons' status, certificates and disks for the checks that run before an upgrade.
+
+It uses only calls that release 1.0 supports, because the nodes may still run an old release.
+"""
 
 from __future__ import annotations
 

@@ -107,9 +107,10 @@ class Artefact:
             yield cls(archive, trusted)
 
     def extract_wheel(self, wheel: Wheel, target: Path) -> None:
-        """Extracts a wheel to `target`, and verifies the copied bytes against the signed hash.
+        """Extracts a wheel to `target`, and verifies the extracted bytes against the signed hash.
 
-        Unlike the artifact, the copy cannot be changed by anyone else after the check. Raises Corrupt, OSError.
+        The hash is computed during extraction, because someone could modify the artifact after a separate check. Raises
+        Corrupt or OSError.
         """
         digest = hashlib.sha256()
         with target.open("wb") as out:

@@ -19,9 +19,10 @@ class PruneResult:
 
 
 def rollback_target(activation: ActivationRecord | None) -> Release | None:
-    """Returns the previous release, which a rollback would activate.
+    """Returns the previously active release, which a rollback would activate.
 
-    Returns None if there is none, or if it is newer than the active release and so has failed or was rolled back.
+    Returns None if there is none. It also returns None if that release is newer than the active one, because it must
+    then have failed or been rolled back.
     """
     if activation is None or not activation.previous:
         return None
@@ -42,7 +43,7 @@ def remove(
 
 
 def prune(release_dir: ReleaseDirectory, activation: ActivationRecord | None) -> PruneResult:
-    """Removes slots older than the active and the previous one, and leftover files.
+    """Removes leftover temporary files, and the slots that are older than both the active and the previous one.
 
     Raises NotFound if the active release is not installed.
     """

@@ -46,7 +46,10 @@ def require_compatible_wheels(wheel_names: Iterable[str]) -> None:
 
 
 def require_trusted_owner(environment: Path) -> None:
-    """Raises SafetyRefused for an environment of another user: root is about to run its code."""
+    """Raises SafetyRefused unless root or the current user owns the environment.
+
+    The installer runs the environment's code, usually as root, so no other user may be able to change that code.
+    """
     if portable.exists(environment) and (owner := environment.stat().st_uid) not in {0, os.geteuid()}:
         raise SafetyRefused(
             "slot.foreign",
@@ -130,7 +133,7 @@ def finish_environment(root: Path, home: Path, release: Release, libraries: Path
 def _find_dwd_distribution(searched: Sequence[Path]) -> importlib.metadata.Distribution:
     """Returns dwd's distribution after checking that all its dependencies are present.
 
-    This cannot be left to startup, because a daemon imports some libraries only after days.
+    Starting the daemon would not reveal a missing one. It imports some libraries only on first use, maybe days later.
     """
     packages = reversed(list(importlib.metadata.distributions(path=list(map(str, searched)))))
     present = {str(canonicalize_name(package.name)): package for package in packages}

@@ -21,15 +21,15 @@ from dwd.features.upgrade.slots.release_directory import ReleaseDirectory, Slot
 
 EXAMINE_SECONDS = 240.0
 REMEMBERED_SECONDS = 300.0
-"""How long a successful check is cached, so that an operator can read and confirm a plan."""
+"""How long a successful check is cached. It gives an operator time to read and confirm an upgrade's plan."""
 NICE = 10
-"""The niceness of a check, which uses seconds of CPU time while the daemon serves clients."""
+"""The nice value of a check's process. It lowers the priority, because the daemon is serving clients meanwhile."""
 FAULTS_MAX = 50
 FAULT_CHARACTERS_MAX = 1_000
 
 
 class _NoAnswer(Exception):
-    """A command printed no JSON. This is reported as a fault of the release, not of the check."""
+    """A command of the examined release printed no JSON. This is reported as a problem with that release."""
 
 
 @frozen
@@ -43,10 +43,11 @@ class Examiner:
     """Checks whether installed releases could run on this node.
 
     It checks one release at a time, because a check takes disk space. `own_faults` returns problems that are reported
-    for every release.
+    for every release. `marker` is the file that records the format version of the node's data.
 
-    Starting an upgrade plans it twice, so a successful result is cached for a while. The cache is dropped when the
-    slot, the settings file or the `marker` file, which holds the data's version, changes. A failure is never cached.
+    An upgrade runs this check twice: to show its plan, and again when it starts. A successful result is therefore
+    cached for a while. It is dropped if the release is reinstalled, or if the settings file or `marker` changes. A
+    failure is never cached.
     """
 
     def __init__(
@@ -87,9 +88,9 @@ class Examiner:
         return Fitness(series=series, faults=tuple(fault[:FAULT_CHARACTERS_MAX] for fault in faults[:FAULTS_MAX]))
 
     async def _run_cached(self, slot: Slot) -> Fitness:
-        """Checks the slot's release, unless a successful result is cached.
+        """Checks the release that is installed in `slot`, unless a successful result is cached.
 
-        The cache key is read first, so that a change during the check invalidates the result.
+        The cache key is computed before the check, so that a change during the check invalidates the result.
         """
         installed = slot.path.lstat()
         cache_key = (slot.release, installed.st_ino, installed.st_ctime_ns, *map(_hash_file, self._watched))

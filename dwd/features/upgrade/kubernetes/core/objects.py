@@ -1,4 +1,4 @@
-"""Parses a StatefulSet and its pods. The image tag gives the release."""
+"""Parses the JSON of a Kubernetes StatefulSet and its pods. The dwd release is read from the image tag."""
 
 from __future__ import annotations
 

@@ -1,10 +1,10 @@
 """Plans the change to a StatefulSet that switches the release of exactly one pod.
 
-An upgrade lowers the rolling update's partition by one ordinal at a time. A pod below the partition keeps its release,
-even if it is evicted.
+In a rolling update, Kubernetes replaces only the pods whose ordinal is at least the StatefulSet's `partition`. An
+upgrade lowers `partition` by one at a time. A pod below it keeps its release, even if it is evicted.
 
-A rollback must start with the broken pod, but a partition cannot select one pod in the middle. So a rollback uses the
-OnDelete strategy, and its last step restores the rolling strategy.
+A rollback must start with the broken pod, but `partition` cannot select one pod in the middle. So a rollback uses the
+OnDelete strategy and deletes the pods itself. Its last step restores the rolling strategy.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""Makes the decisions of a regional rollout, without I/O."""
+"""Makes the decisions of an upgrade that spans several regions, without I/O."""

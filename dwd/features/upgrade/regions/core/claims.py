@@ -1,6 +1,10 @@
-"""Decides which job controls a region's upgrade, and the region's traffic weight. That control is called a claim.
+"""Decides which job controls a region during a multi-region upgrade.
+
+That exclusive control is called a claim. The job that holds it upgrades the region and sets its traffic weight. The
+weight is the percentage of its usual traffic that the region receives.
 
 Invariants:
+
 * Only one job controls a region at a time.
 * When another node takes over a job, its requests carry a higher lease epoch. After the first such request, the region
   rejects requests from the job's former node.
@@ -84,7 +88,10 @@ def with_traffic_weight(claim: Claim, percent: int, now_ms: int) -> Claim:
 
 
 def release_claim(consent: Consent, warrant: Warrant, *, asker: Region, upgraded: bool) -> Consent:
-    """Ends the claim if it belongs to the job in `warrant`. Also ends the consent if the region is `upgraded`."""
+    """Ends the claim if it belongs to the job in `warrant`.
+
+    If the region is now `upgraded`, this also removes its permission for other regions to upgrade it to that release.
+    """
     claim = consent.live_claim
     if claim is None or claim.region != asker.name or claim.warrant.job != warrant.job:
         return consent
@@ -95,7 +102,7 @@ def release_claim(consent: Consent, warrant: Warrant, *, asker: Region, upgraded
 
 
 def withdraw_consent(consent: Consent) -> Consent:
-    """Ends the consent, and any claim."""
+    """Removes the region's permission for other regions to upgrade it, and ends any claim."""
     return Consent(claim=consent.claim and replace(consent.claim, ended=True))
 
 

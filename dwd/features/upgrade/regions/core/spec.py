@@ -33,7 +33,10 @@ class RolloutSpec:
     roll: tuple[JobArgument, ...]
 
     def order_regions(self, federation: Federation) -> list[Region]:
-        """Returns the regions in order: by default, witnesses first and the local region last. Raises NotFound."""
+        """Returns the regions in upgrade order. Raises NotFound if a listed region does not exist.
+
+        By default, witness regions, which only vote, come first, and the local region comes last.
+        """
         if self.regions:
             return [federation.charter.region_by_name(name) for name in self.regions]
         return [

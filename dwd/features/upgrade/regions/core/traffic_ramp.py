@@ -29,10 +29,10 @@ from dwd.features.upgrade.regions.core.values import (
 def advance_ramp(
     leg: RegionStep, progress: RegionProgress, *, hold_ms: int, gates: Collection[int], in_step: bool
 ) -> RegionStep:
-    """Returns the region's step with the traffic weight updated for the latest poll.
+    """Returns `leg` with its desired traffic weight updated from `progress`, the region's latest report.
 
     `gates` are the weights that need approval. `in_step` means that the region has replicated the other regions'
-    writes.
+    writes. The weight rises only then.
     """
     if progress.percent != leg.percent:
         return leg

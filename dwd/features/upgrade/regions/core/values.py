@@ -13,11 +13,14 @@ from dwd.base.frozen import frozen
 from dwd.features.upgrade.core.values import Phase
 
 REGIONS = "upgrade.regions"
-"""The kind of the job."""
+"""The name of the job that runs a multi-region upgrade."""
 CONSENTS = "upgrade.consent"
 FULL = 100
 RAMP_WEIGHTS = (5, 10, 25, 50, 75, FULL)
-"""The steps by which a region's traffic is restored, in percent of its usual weight."""
+"""The weights through which an upgraded region gets its traffic back.
+
+A weight is the percentage of its usual traffic that a region receives.
+"""
 UPGRADED = frozenset({Phase.UPGRADED, Phase.FINALIZING, Phase.FINALIZED})
 """The upgrade phases in which every node of a region runs the new release."""
 
@@ -75,7 +78,10 @@ class RegionalRollout:
 
 @frozen
 class Warrant:
-    """A fencing token: the requesting job and its lease epoch. A region rejects tokens older than its latest."""
+    """A fencing token that identifies the requesting job and its lease epoch.
+
+    A region rejects a token that is older than the latest one that it has accepted from the same region.
+    """
 
     target: str
     job: int
@@ -90,7 +96,10 @@ class Claim:
     """The region that runs the job."""
     warrant: Warrant
     after_upgrade: int
-    """The number of this region's last upgrade before the job's own. Only later upgrades can belong to the job."""
+    """The sequence number of this region's last upgrade before the one that the job controls.
+
+    Only an upgrade with a higher number can belong to the job.
+    """
     percent: int = FULL
     shifted_unix_ms: int = 0
     judged_since: int = 0
@@ -117,7 +126,7 @@ class Consent:
 
 @frozen
 class RegionProgress:
-    """The upgrade status and traffic weight of a claimed region."""
+    """The upgrade status and traffic weight that a region reports to the job that controls its upgrade."""
 
     percent: int = FULL
     held_ms: int = 0
