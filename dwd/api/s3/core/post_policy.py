@@ -93,7 +93,9 @@ def check_policy(encoded: str, form: Form, *, bucket: str, now_ms: int) -> SizeR
     sizes: SizeRange | None = None
     for condition in conditions:
         if isinstance(condition, list) and condition and str(condition[0]).lower() == "content-length-range":
-            sizes = _parse_size_range(condition)
+            allowed = _parse_size_range(condition)
+            earlier = sizes or allowed
+            sizes = SizeRange(least=max(earlier.least, allowed.least), most=min(earlier.most, allowed.most))
             continue
         operator, name, expected = _parse_condition(condition)
         covered.add(name)

@@ -65,6 +65,8 @@ async def test_redirect_names_what_was_stored(s3: Gateway) -> None:
         ({**signed({"key": "k"}), "x-amz-meta-more": "v"}, b"content", 403),
         (signed({"key": "k"}, ["content-length-range", 0, 3]), b"content", 400),
         (signed({"key": "k"}, ["content-length-range", 10, 30]), b"content", 400),
+        (signed({"key": "k"}, ["content-length-range", 0, 3], ["content-length-range", 0, 30]), b"content", 400),
+        (signed({"key": "k"}, ["content-length-range", 10, 30], ["content-length-range", 0, 9]), b"content", 400),
         (signed({"x-amz-meta-a": "b"}), b"content", 400),
         (signed({"key": "k", "x-amz-checksum-crc32": "AAAAAA=="}), b"content", 400),
         (signed({"key": "k", "Content-MD5": "1B2M2Y8AsgTpgAmY7PhCfg=="}), b"content", 400),
