@@ -1,9 +1,11 @@
 """Stores the storage class of each block, from shard version 8 on.
 
-    block_classes   block | class, due
+    table block_classes: primary key (block), other columns (class, due)
 
-Blocks of the standard class have no row. `due` is 1 while the block still has to be re-encoded for its class. From
-version 11 on, new blocks are `due` too: their class may use a remote tier, and uploads never write there directly.
+Blocks of the standard class have no row. `due` is 1 while the block still has to be re-encoded for its class.
+
+From version 11 on, new blocks of other classes also start with `due` set. Their class may use a remote tier, and
+uploads never write there directly.
 """
 
 from __future__ import annotations
@@ -22,7 +24,7 @@ CLASS_CHARACTERS_MAX = 32
 
 
 def upgrade(tx: Tx) -> None:
-    """Creates the table, in shards only."""
+    """Creates the table `block_classes`. Does nothing in a database that is not a shard's."""
     if not has_table(tx, "blocks"):
         return
     tx.run(

@@ -1,11 +1,11 @@
-"""The commands of a shard, and the queries that find work for its lifecycle commands.
+"""Defines the commands that change a metadata shard, and the queries that find work for its lifecycle commands.
 
 The proposer is the node that sends a command. It chooses the IDs of uploads and block lists at random, to make them
-unique.
+unique. A command that succeeds returns a `Receipt`, whose fields each command uses in its own way.
 
-`bucket_epoch` is the version of the bucket's settings that the proposer read in the control group. A shard that knows a
-newer epoch raises Conflict meta.bucket_stale, and the proposer must then read the bucket again and retry. While the
-bucket is being deleted, the shard raises Busy meta.bucket_sealed.
+`bucket_epoch` is the version of the bucket's settings that the proposer read from the control group, which is the Raft
+group for cluster-wide state. A shard that knows a newer epoch raises Conflict meta.bucket_stale, and the proposer must
+then read the bucket again and retry. While the bucket is being deleted, the shard raises Busy meta.bucket_sealed.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ class Imported:
     stamp: Stamp
     is_null: bool = False
     replaces: int = 0
-    """The stamp of the null version that this one replaces, or 0 if there is none."""
+    """The timestamp of the S3 "null" version that the imported version replaces, or 0 if there is none."""
     marker_headers: bytes = b""
 
 
@@ -330,12 +330,10 @@ class TrimTombstones:
 
 @frozen
 class AdvanceBlocks:
-    """Updates block rows to refer to the layout `layout_epoch`.
+    """Updates the blocks' metadata rows to refer to the layout (placement table) `layout_epoch`.
 
-    No data moves, because that layout assigns the fragments to the devices where they already are.
-
-    It skips rows that have changed or await repair. Receipt.count is the number updated. Fails with Conflict
-    meta.layout_fenced.
+    No data moves, because that layout assigns the fragments to the devices where they already are. The command skips
+    rows that have changed or await repair. Receipt.count is the number updated. Fails with Conflict meta.layout_fenced.
     """
 
     blocks: tuple[StoredBlock, ...]
@@ -356,7 +354,10 @@ class ReplaceBlock:
 
 @frozen
 class FenceLayouts:
-    """Makes new references to layouts before `below` fail with meta.layout_fenced. The fence is never lowered."""
+    """Forbids new references to layouts (placement tables) whose epoch is less than `below`.
+
+    Commands that would add such a reference fail with meta.layout_fenced. The limit is never lowered.
+    """
 
     below: LayoutEpoch
 
@@ -394,7 +395,10 @@ class UnsealBucket:
 
 @frozen
 class HoldFence:
-    """A no-op that delivers a job's fencing token to the shard, which then rejects the job's earlier runners."""
+    """A no-op that delivers a job's fencing token to the shard.
+
+    The shard then rejects commands from nodes that ran the job earlier, because their tokens are older.
+    """
 
 
 @frozen
@@ -428,7 +432,7 @@ class DeleteVersion:
     """The version ID: a timestamp or NULL_VERSION."""
     bypass: bool = False
     expected_stamp: int = 0
-    """If nonzero, the stamp that the version must have. A mismatch fails with Conflict meta.object_changed.
+    """If nonzero, the timestamp that the version must have. A mismatch fails with Conflict meta.object_changed.
 
     Needs IMPORT_VERSION.
     """
@@ -469,7 +473,7 @@ class DescribeObject:
     key: str
     bucket_epoch: int
     version: int
-    """The version to change, selected as in HeadObject."""
+    """The ID of the version to change: a timestamp, or a constant of `dwd.base.versions`."""
     headers: bytes
     seen: LogIndex
     """The log index of the object's last change (ObjectRow.changed) when it was read to build the new headers."""
@@ -515,8 +519,9 @@ class DeleteVersions:
 class SharePart:
     """Copies a byte range of an object in the same bucket into an upload's part, by sharing its blocks.
 
-    `staged` is a random list id. Neither the source nor the upload may be encrypted, and the range has at most
-    BLOCKS_PER_ROW_MAX extents. Refused: NotFound objects.no_such_upload; Conflict meta.source_changed; InvalidArgument.
+    `staged` is a random ID for the part's block list. Neither the source nor the upload may be encrypted. The range may
+    consist of at most BLOCKS_PER_ROW_MAX extents (byte ranges of blocks). Fails with NotFound objects.no_such_upload,
+    Conflict meta.source_changed, or InvalidArgument.
     """
 
     bucket: str
@@ -574,7 +579,7 @@ class Expired:
 
     key: str
     version: int
-    """The version ID: a stamp, or NULL_VERSION, which unversioned buckets use too."""
+    """The version ID: a timestamp, or NULL_VERSION, which unversioned buckets use too."""
     seen: LogIndex
     """The value of ObjectRow.changed that the proposer read."""
     newer: int
@@ -689,7 +694,7 @@ class Moved:
 
     key: str
     version: int
-    """The version ID: a stamp, or NULL_VERSION, which unversioned buckets use too."""
+    """The version ID: a timestamp, or NULL_VERSION, which unversioned buckets use too."""
     seen: LogIndex
     """The value of ObjectRow.changed that the proposer read."""
     headers: bytes

@@ -28,7 +28,7 @@ CREATE TABLE completed_uploads (
 
 
 def upgrade(tx: Tx) -> None:
-    """Creates the table, in shards only."""
+    """Creates the table `completed_uploads`. Does nothing in a database that is not a shard's."""
     if has_table(tx, "objects"):
         tx.run(_TABLE)
         tx.run("CREATE INDEX completed_uploads_stamp ON completed_uploads (stamp)")

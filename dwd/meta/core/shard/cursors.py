@@ -1,8 +1,9 @@
 """Stores the positions of background scans, from shard version 8 on.
 
-    cursors   bucket, name | value
+    table cursors: primary key (bucket, name), other column (value)
 
-The shard's next leader resumes from them. Values are opaque here, and are deleted with their bucket.
+When the shard's leader changes, the new leader resumes the scans from these positions. This module does not interpret
+the values. A bucket's cursors are deleted with the bucket.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ Such a cursor's value comes from `encode_feed_position`.
 
 
 def upgrade(tx: Tx) -> None:
-    """Creates the table, in shards only."""
+    """Creates the table `cursors`. Does nothing in a database that is not a shard's."""
     if has_table(tx, "objects"):
         tx.run(
             "CREATE TABLE cursors (bucket TEXT NOT NULL, name TEXT NOT NULL, value BLOB NOT NULL,"
@@ -73,7 +74,7 @@ def delete_cursors(shard: Shard, bucket: str) -> None:
 
 
 def encode_feed_position(index: int, stamp: int) -> bytes:
-    """Encodes a change feed position: the log index reached, and the stamp up to which all writes were seen."""
+    """Encodes a change feed position: the log index reached, and the timestamp up to which all writes were seen."""
     return f"{index} {stamp}".encode()
 
 

@@ -40,5 +40,5 @@ def read_due_threshold(reader: Reader) -> int:
 
 
 def _is_releasing(reader: Reader) -> bool:
-    """Returns whether a deleted manifest still references its blocks."""
+    """Returns whether a manifest (the part list of a large object) is queued for deletion and not yet freed."""
     return reader.row("SELECT 1 FROM drains WHERE kind = ? LIMIT 1", (DrainKind.MANIFEST,)) is not None

@@ -1,6 +1,9 @@
 """Incrementally frees deleted block lists, manifests and upload parts that are too large for one command.
 
-Invariant: one Drain command touches at most its limit of rows plus one list row (1,000 blocks).
+A manifest lists the parts of a large object, and each part has a block list. The work waits in the table `drains`, and
+each Drain command does some of it.
+
+Invariant: one Drain command handles at most `limit` rows, plus one row of a block list (up to 1,000 blocks).
 """
 
 from __future__ import annotations
@@ -35,9 +38,9 @@ class DrainKind(IntEnum):
     CLASS = 4
     """Gives the blocks of a manifest the storage class of their object. Nothing is deleted."""
     CLAIM = 5
-    """A manifest or upload that a split gave to the sibling shard.
+    """Removes a manifest or upload that a shard split gave to the other (sibling) shard.
 
-    Its blocks are first marked as used by the sibling (claimed), and then its rows are deleted.
+    Its blocks are first marked as used by the sibling, and then its rows are deleted.
     """
 
 
@@ -191,7 +194,7 @@ def iter_parts(encoded: bytes) -> Iterator[tuple[int, int, int]]:
 
 
 def discard_list(shard: Shard, target: int) -> None:
-    """Ends a staged list's lease, and queues the list for deletion."""
+    """Queues the temporary block list of an upload for deletion, and marks it so that no command can still use it."""
     shard.tx.run("UPDATE lists SET held = 1 WHERE list = ?", (target,))
     queue_cleanup(shard, DrainKind.LIST, target)
 

@@ -67,7 +67,7 @@ def _has_newer(shard: Shard, bucket: str, key: bytes, version: versions.Version,
 
 
 def expire_abandoned(shard: Shard, command: ExpireAbandoned, at: At) -> Receipt:
-    """Discards long-idle staged lists and uploads, and old records of completed uploads."""
+    """Discards long-idle uploads and their temporary block lists, and old records of completed uploads."""
     if not 0 < command.limit <= DRAIN_LIMIT_MAX:
         raise InvalidArgument("meta.limit", f"a limit of 1 to {DRAIN_LIMIT_MAX} rows")
     if shard.is_trimming():  # an upload of the sibling must not let go of its blocks before they are claimed

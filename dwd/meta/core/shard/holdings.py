@@ -1,9 +1,10 @@
 """Counts each bucket's blocks by redundancy scheme and health, from shard version 3 on.
 
-    bucket_blocks   bucket, profile, missing, lent | blocks
+    table bucket_blocks: primary key (bucket, profile, missing, lent), other column (blocks)
 
 `profile` is the block's redundancy scheme, and `missing` is its number of missing fragments. `lent` is 1 if any
-fragment was handed off to a device other than its assigned one. Rows with a count of 0 are deleted.
+fragment was handed off to a device other than its assigned one. `blocks` is the count. Rows with a count of 0 are
+deleted.
 
 The counts show how many more device losses a bucket can survive, without a scan of its blocks.
 """
@@ -39,7 +40,7 @@ def make_count_key(stored: StoredBlock, bucket: str) -> HoldingKey:
 
 
 def upgrade(tx: Tx) -> None:
-    """Creates the table and fills it from the existing blocks, in shards only."""
+    """Creates the table and fills it from the existing blocks. Does nothing in a database that is not a shard's."""
     if not has_table(tx, "blocks"):
         return
     tx.run(_TABLE)
@@ -50,7 +51,7 @@ def upgrade(tx: Tx) -> None:
 
 
 def has_block_counts(reader: Reader) -> bool:
-    """Returns whether the shard's active version has these counts."""
+    """Returns whether the shard's schema has been upgraded to include these counts."""
     return has_table(reader, "bucket_blocks")
 
 

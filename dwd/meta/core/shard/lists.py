@@ -70,7 +70,10 @@ def append(
     salt: bytes = b"",
     storage_class: str = "",
 ) -> None:
-    """Appends blocks that passed `check_new`. With `hold`, the lease ends and the list becomes permanent."""
+    """Appends blocks to the list. They must have passed `blocks.check_new`.
+
+    If `hold` is true, the list becomes permanent and can no longer expire.
+    """
     length = staged.length + sum(b.plain_length for b in more)
     shard.tx.run(
         "INSERT OR REPLACE INTO lists VALUES (?, ?, ?, ?, ?, ?, ?, ?)",
@@ -96,7 +99,7 @@ def write_shared_list(shard: Shard, new: Staged, shared: Sequence[extents.Extent
 
 
 def make_manifest(shard: Shard, parts: Iterable[tuple[int, int, int]]) -> int:
-    """Creates a manifest with one reference, from parts given as (number, list ID, size).
+    """Creates a manifest, the list of an object's parts, with one reference. Each part is (number, list ID, size).
 
     Returns the manifest's ID, which is the ID of its first block list.
     """

@@ -59,7 +59,8 @@ def change_storage_class(
 def _set_block_classes(shard: Shard, content: Present, storage_class: str, *, shared: bool) -> bool:
     """Sets the storage class of an object's blocks, and returns whether all of them are known to have that class.
 
-    For an object with a manifest it returns False, because the change is only queued for later commands.
+    It returns False for a large object that has a manifest (a list of parts). Such an object's change is at most queued
+    for later commands.
     """
     if content.blocks is not None:
         return references.set_storage_class(

@@ -109,7 +109,10 @@ def decode_object_row(row: Row, *, version: int = CURRENT, latest: bool = False)
 
 
 def listing_entry_size(row: Row) -> int:
-    """Returns the size of the key, headers and key envelope in a row of COLUMNS, for limiting a page."""
+    """Returns the total bytes of the key, headers and wrapped encryption key in a row of COLUMNS.
+
+    Listings use it to limit the size of a page.
+    """
     return len(row[1]) + len(row[6]) + len(row[13])
 
 

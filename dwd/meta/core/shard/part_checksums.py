@@ -1,5 +1,7 @@
 """Stores the checksums of a multipart object's parts, from shard version 9 on.
 
+They are a column of the object's manifest, which is the table row that lists its parts.
+
 Invariant: a manifest has either no checksums, or one for each part in part order.
 """
 
@@ -14,7 +16,7 @@ VERSION = 9
 
 
 def upgrade(tx: Tx) -> None:
-    """Adds the column, in shards only."""
+    """Adds the column `manifests.checksums`. Does nothing in a database that is not a shard's."""
     if has_table(tx, "manifests"):
         tx.run("ALTER TABLE manifests ADD COLUMN checksums BLOB NOT NULL DEFAULT x''")
 
