@@ -1,4 +1,7 @@
-"""Declares what compliance stores in the control group."""
+"""Declares the kinds of records that the compliance feature stores in the control Raft group.
+
+Each declaration also says whether a backup saves those records.
+"""
 
 from __future__ import annotations
 

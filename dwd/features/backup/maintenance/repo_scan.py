@@ -107,7 +107,7 @@ class RepoScan:
     def __init__(self, repository: Repository, tick: Tick = ignore_tick) -> None:
         self.findings: dict[str, str] = {}
         self.blind = False
-        """Whether the needed files cannot be determined, because the target hides files or has a newer format."""
+        """Whether the needed files are unknown, because a listing omits existing files or a format is too new."""
         self._repository, self._tick = repository, tick
         self._named: dict[tuple[str, int], int] = {}
         self._walked: set[int] = set()

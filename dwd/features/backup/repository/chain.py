@@ -184,7 +184,7 @@ async def _probe_number(repository: Repository, number: int) -> str:
 async def write_end_marker(repository: Repository, policy: str, end: ArchiveEnd, former: ArchiveEnd | None) -> None:
     """Writes a marker that records where the archive ends, and deletes the previous marker, `former`.
 
-    The previous marker stays if the target is full or refuses deletion.
+    The previous marker stays if the repository's storage is full or refuses deletion.
     """
     with suppress(NoSpace, PermissionDenied, StorageFailed):  # a directory raises StorageFailed
         _ = await repository.store(_marker_path(policy, end), b"")
@@ -193,7 +193,10 @@ async def write_end_marker(repository: Repository, policy: str, end: ArchiveEnd,
 
 
 async def read_end_markers(repository: Repository) -> dict[str, ArchiveEnd]:
-    """Returns the highest marker of each policy, if it is authentic and has not just been replaced."""
+    """Returns where each policy's archive ends, according to the policy's highest end marker.
+
+    A policy is left out if that marker fails authentication, or if a writer replaces it during the call.
+    """
     files, ends = repository.target.files(REACHED), dict[str, ArchiveEnd]()
     highest = {match[1]: match async for file in files if (match := _MARKER.fullmatch(file.path))}
     for policy, marker in highest.items():

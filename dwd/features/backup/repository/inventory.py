@@ -23,9 +23,9 @@ from dwd.features.backup.repository.repository import Repository
 
 
 async def list_needed_files(repository: Repository, what: Manifest | Segment | ControlEntry) -> list[str]:
-    """Returns the paths of the files that a manifest or archive entry needs, without reading any page.
+    """Returns the paths of the files that a backup's manifest, or a file of archived changes, depends on.
 
-    The path of the manifest or entry itself comes last.
+    The path of `what` itself comes last. The backup's lists of object versions (pages) are not read.
     """
     if isinstance(what, Manifest):
         tree = await Reader(repository).tree(what)
@@ -39,14 +39,14 @@ async def list_needed_files(repository: Repository, what: Manifest | Segment | C
 async def list_archive_entries(
     repository: Repository, folder: str = "archive/", *, after: str = ""
 ) -> AsyncIterator[Segment | ControlEntry]:
-    """Yields a folder of the archive in the order of its paths."""
+    """Yields the files of archived changes in a folder, sorted by path."""
     async for file in repository.target.files(folder, after=after):
         if (entry := parse_archive_path(file.path)) is not None:
             yield entry
 
 
 def is_needed_after(entry: Segment | ControlEntry, manifest: Manifest) -> bool:
-    """Returns whether a restore from this manifest to a later stamp may need the entry."""
+    """Returns whether a restore that starts from this backup and goes to a later time may need the archive file."""
     if (entry.policy, entry.hold) != (manifest.policy, manifest.hold):
         return False
     if isinstance(entry, ControlEntry):

@@ -1,7 +1,9 @@
-"""Reports what a repository can restore, and opens point-in-time views of it.
+"""Reports what a backup repository can restore, and opens point-in-time views of it.
 
-Invariant: a view opens only if the repository has every shard's changes up to the requested timestamp (`stamp`), in
-files that pass authentication.
+A view is a backup plus the changes that were continuously copied after it, which are called its archive.
+
+Invariant: a view opens only if the repository has every metadata shard's changes up to the requested timestamp
+(`stamp`), in files that pass authentication.
 """
 
 from __future__ import annotations
@@ -41,7 +43,7 @@ _END_HINT = f"an idle archive advances only every five minutes; pass `--at lates
 
 
 class Reader:
-    """Reads a repository, whoever owns it. An empty `policy` means any."""
+    """Reads a repository, whichever cluster owns it. An empty `policy` argument matches every backup policy."""
 
     def __init__(self, repository: Repository) -> None:
         self.repository = repository
@@ -63,9 +65,9 @@ class Reader:
         raise NotFound("repository.no_such_backup", f"backup {backup[:40]!r} not found", hint=_HINT)
 
     async def list_restore_windows(self, policy: str = "") -> list[Window]:
-        """Returns the restorable periods according to file names, sorted by policy and time.
+        """Returns the periods that can be restored, sorted by policy and time. Archive files are listed but not read.
 
-        A backup without an archive is a window of one stamp.
+        A backup without an archive gives a period that is a single instant.
         """
         manifests = sorted(await self.manifests(policy), key=lambda backup: backup.policy)
         windows: list[Window] = []
@@ -83,7 +85,7 @@ class Reader:
         return windows
 
     async def gaps(self, policy: str = "") -> list[Gap]:
-        """Returns the times between the windows of each policy."""
+        """Returns the periods that cannot be restored, between the restorable periods of each policy."""
         return [
             Gap(policy=earlier.policy, after=earlier.last, before=later.first)
             for earlier, later in pairwise(await self.list_restore_windows(policy))
@@ -91,7 +93,7 @@ class Reader:
         ]
 
     async def tree(self, manifest: Manifest) -> Tree:
-        """Returns the pages of a backup, checked against its Merkle root."""
+        """Returns a backup's tree, the index of the files that list its objects, checked against its Merkle root."""
         tree = await self.repository.tree(manifest.tree)
         if await asyncio.to_thread(lambda: tree.merkle_root) != manifest.merkle_root:
             raise make_damaged_error(manifest.tree, f"does not match the Merkle root in {manifest.path}")
@@ -136,8 +138,8 @@ class Reader:
         Only backups that cover all of `scope` are considered. Without a scope, a backup of the whole cluster is
         preferred.
 
-        Users give times in milliseconds. If `stamp` is the last stamp of a millisecond, an archive that ends within
-        that millisecond therefore also matches.
+        Stamps are finer than the milliseconds in which users give times. So if `stamp` is the last stamp of a
+        millisecond, an archive that ends earlier within that millisecond also matches.
         """
         if stamp is None:
             return await self.view(*await self.latest(policy=policy, scope=scope))
@@ -182,11 +184,11 @@ class Reader:
 
 
 async def read_named_key_states(reader: Reader, manifest: Manifest) -> dict[str, Standing]:
-    """Returns the most recently saved state of each named key.
+    """Returns the most recently saved state, such as enabled or disabled, of each named encryption key.
 
-    It reads the backups of every cluster and policy, because a cluster that wrote later may lack some keys.
-
-    Raises NotFound, Corrupt and VersionRefused for the policy of this backup.
+    It reads the backups of every cluster and policy, because the cluster that wrote last may lack some keys. Raises
+    NotFound, Corrupt or VersionRefused if the newest state of `manifest`'s policy cannot be read. Such errors in other
+    backups are ignored.
     """
     repository = reader.repository
 

@@ -102,7 +102,7 @@ class Repository:
             raise SafetyRefused("repository.not_owner", message, hint=hint, file=config.path)
 
     async def take_over(self, cluster: str) -> None:
-        """Makes this cluster the repository's writer. The previous writer's next manifest or segment is refused."""
+        """Makes this cluster the repository's only writer. The previous writer can then add no backups or changes."""
         config = await self.reload()
         if config.owner != cluster:
             try:
@@ -124,12 +124,16 @@ class Repository:
                 await self.target.delete(RESERVE)
 
     async def start_generation(self, cluster: str) -> None:
-        """Starts a generation in which content-addressed files get new names. Raises as `check_owner`, and Conflict."""
+        """Writes the configuration again under the next generation number.
+
+        The names of content-addressed files depend on that number, so new files never reuse a name that a prune is
+        deleting. Raises Conflict, and whatever `check_owner` raises.
+        """
         await self.check_owner(cluster)
         await self._write_next_config(self.config)
 
     async def add_recipient(self, recipient: str, *, escrow: bool = False) -> None:
-        """Lets one more identity open all backups, the earlier ones too."""
+        """Adds a public key (a recipient), whose private key can then open all backups, including earlier ones."""
         config = await self.reload()
         others = [entry for entry in config.recipients if entry.recipient != recipient]
         added = Recipient(recipient=recipient, escrow=escrow, wrapped=wrap(recipient, self.key.secret))
@@ -167,8 +171,9 @@ class Repository:
         return len(sealed)
 
     async def mark_unusable(self, path: str) -> None:
-        """Marks a pack or a page as unusable, so that no later backup references it. Readers still use its intact
-        parts.
+        """Marks a pack (a file of object data) or a page (a file of object metadata) as unusable.
+
+        No later backup references the file. Readers still use its intact parts.
         """
         if path.startswith(("packs/", "pages/")):
             _ = await self.store(CONDEMNED + path, b"")
@@ -177,7 +182,7 @@ class Repository:
         return {file.path.removeprefix(CONDEMNED) async for file in self.target.files(CONDEMNED)}
 
     async def tree(self, path: str) -> Tree:
-        """Returns a stored tree. The empty path names the empty tree."""
+        """Reads a tree, which is the index of a backup's pages. An empty path gives an empty tree."""
         return await asyncio.to_thread(from_json, Tree, await self.load(path)) if path else Tree()
 
     async def rows(self, page: str) -> list[Row]:
@@ -200,10 +205,10 @@ async def create_repository(
     secret: bytes = b"",
     lock_days: int = 0,
 ) -> Repository:
-    """Makes a repository in an empty place. Raises AlreadyExists, InvalidArgument.
+    """Creates a repository in an empty location. Raises AlreadyExists or InvalidArgument.
 
-    `secret` is its key of 32 random bytes, for a caller who stores that first. With `lock_days`, the target must
-    retain each backup's files for that many days.
+    `secret` is the repository's key of 32 random bytes. It is generated if empty; pass it in order to save the key
+    before the repository exists. With `lock_days`, the target must retain each backup's files for that many days.
     """
     key = RepositoryKey(secret or secrets.token_bytes(KEY_BYTES))
     wrapped = tuple(
@@ -231,10 +236,12 @@ def _make_not_empty_error() -> AlreadyExists:
 
 
 async def open_repository(target: Target, key: Identity | bytes, *, scratch: Path, fingerprint: str = "") -> Repository:
-    """Opens a repository with an identity or with its secret. Raises NotFound, PermissionDenied, Corrupt.
+    """Opens a repository with a recipient's private key (an identity), or with the repository's own secret key.
+
+    Raises NotFound, PermissionDenied or Corrupt.
 
     Anyone who can write to the target can substitute another repository with the same recipients. To detect this, pass
-    a `fingerprint`, pin a fingerprint in the identity, or open with the secret.
+    a `fingerprint`, pin a fingerprint in the identity, or open with the secret key.
     """
     config = await read_config(target)
     actual, pins = fingerprint_of(config.public), key.pins if isinstance(key, Identity) else ()
@@ -301,9 +308,9 @@ async def _put_config(target: Target, key: RepositoryKey, config: Config) -> boo
 
 
 class Index:
-    """Maps blobs to their packs, in a temporary database.
+    """Maps each blob (the data of one block) to the pack files that contain it, in a temporary database.
 
-    The index only caches the packs' own tables, so writers need not keep their indexes in sync.
+    The index only caches the packs' own tables of contents, so writers need not keep their indexes in sync.
 
     Hazard: it may list a pack that has since been pruned. Check the target before relying on a pack.
     """

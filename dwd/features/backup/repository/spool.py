@@ -1,4 +1,4 @@
-"""Stores tables that may outgrow memory in unlinked files, so that even a crash leaves nothing behind."""
+"""Keeps temporary SQLite tables, which may outgrow memory, in unlinked files. Even a crash leaves nothing behind."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from dwd.runtime.system_errors import translate_os_error
 
 BATCH_BYTES = 2 * MIB
 END = b"\xff"
-"""This is greater than every sort key."""
+"""A value that is greater than the sort key of every object version."""
 
 A = TypeVar("A")
 
@@ -68,7 +68,11 @@ class ScratchDatabase:
 
 
 class Spool:
-    """Sorts changed rows, and keeps the newest of each. They are encrypted with a key that only memory holds."""
+    """Sorts changes to object versions on disk, and keeps the newest change of each version.
+
+    Each change is a `Row`: a sort key and the encoded version. The encoded versions are encrypted with a key that
+    exists only in memory.
+    """
 
     def __init__(self, directory: Path) -> None:
         self._database = ScratchDatabase(directory, "CREATE TABLE rows (key BLOB PRIMARY KEY, stamp INT, row BLOB)")
@@ -77,7 +81,7 @@ class Spool:
         self._used: apsw.Connection | None = None
 
     async def put(self, rows: Iterable[tuple[int, Row]]) -> None:
-        """Stores (stamp, row) pairs, iterating over them in a thread. Among equal stamps the later row wins."""
+        """Stores (timestamp, row) pairs, iterating over them in a thread. On equal timestamps, the later row wins."""
         statement = "INSERT INTO rows VALUES (?1, ?2, ?3) ON CONFLICT DO UPDATE SET stamp=?2, row=?3 WHERE stamp<=?2"
         values = ((key, stamp, self._encrypt(row)) for stamp, (key, row) in rows)
         _ = await self._database.run(

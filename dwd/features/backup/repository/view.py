@@ -24,9 +24,10 @@ EVERYTHING = Scope()
 
 
 class View:
-    """A read-only snapshot that `Reader` creates. It is safe for concurrent tasks and needs no closing.
+    """A read-only snapshot at the timestamp `stamp`. It is safe for concurrent tasks and needs no closing.
 
-    `control_paths` holds the control state's file at the stamp, then the next archived one, if any.
+    `Reader` creates it. The control state is the cluster-wide metadata, such as buckets and users. `control_paths`
+    holds the path of its snapshot in effect at `stamp`, followed by the path of the next snapshot, if any.
     """
 
     def __init__(
@@ -55,7 +56,10 @@ class View:
         return await self._repository.load(self._control_paths[0])
 
     async def read_next_control_state(self) -> bytes | None:
-        """Returns the first control state archived after the stamp, which includes buckets created just before it."""
+        """Returns the first control state archived after the stamp, or None.
+
+        A bucket that was created just before the stamp may appear only in this state.
+        """
         return await self._repository.load(self._control_paths[1]) if self._control_paths[1:] else None
 
     async def versions(
@@ -83,7 +87,7 @@ class View:
         return root
 
     async def read_block(self, block: SavedBlock) -> bytes:
-        """Returns the bytes of a block as the cluster stored them, from any pack that has them whole."""
+        """Returns a block's bytes as the cluster stored them, from any data file (pack) that has an intact copy."""
         index = self._repository.index
         failed: dict[str, DwError] = {}
         if (data := await self._read_indexed(block, failed)) is not None:

@@ -1,16 +1,18 @@
-"""Writes backups and archived changes to a repository.
+"""Writes backups, and the changes that are archived between backups, to a repository.
 
     writer = await open_writer(repository, cluster)
     for blob in await writer.blobs.find_missing(names):
         await writer.blobs.put(blob, data)
     draft = writer.draft(tree)            # "" for a base, `manifest.tree`, or what `save` returned before a crash
     await draft.add(versions)             # or draft.apply(changes)
-    tree = await draft.save()             # a short path, for the cursor of a job
+    tree = await draft.save()             # a short path, which a job can save as its progress
     manifest = await writer.commit(tree, policy=..., ...)
 
-A blob is the data of one block. A tree is the list of all object versions in a backup, and a base is a full backup.
+A blob is the data of one block, and a pack is a file of many blobs. A tree is the list of all object versions in a
+backup, split into files called pages. A base is a full backup. A segment is a file of archived changes.
 
 Invariant: a file is written only after all files that it references are durable.
+
 Hazard: a prune must not run while a writer or an uncommitted tree is in use, because it could delete their files. Open
 a new writer after each prune.
 """
@@ -62,7 +64,8 @@ It receives the segment's path and the paths of the files to keep.
 async def open_writer(repository: Repository, cluster: str, *, refresh: bool = True) -> Writer:
     """Returns a writer. Raises SafetyRefused for a cluster that does not own the repository.
 
-    Without `refresh` it does not list the packs first. That suits an archiver; it may store a blob a second time.
+    Without `refresh`, the writer does not list the existing packs, so it may store a blob a second time. Continuous
+    backup accepts that, because it opens a writer for every small batch of changes.
     """
     await repository.check_owner(cluster)
     return Writer(repository, cluster, BlobWriter(repository, refresh=refresh))
@@ -105,9 +108,9 @@ class Writer:
     ) -> Manifest:
         """Completes a backup by writing the manifest for a saved tree. The call is idempotent.
 
-        `positions` maps every change stream to the last position that the tree includes. `newest` is a backup number
-        that is known to have been written. That number is never reused, so that the loss of its manifest stays
-        detectable.
+        `positions` maps each stream of changes to the last changelog position that the tree includes. `newest` is a
+        backup number that is known to have been written. That number is never reused, so that the loss of its manifest
+        stays detectable.
 
         Raises Corrupt if a file is missing or marked as damaged.
         """
@@ -174,7 +177,10 @@ class Writer:
         await self._retain([segment.path, *packs], max([segment.watermark, *(change.stamp for change in changes)]))
 
     async def archive_control_state(self, policy: str, hold: int, stamp: Stamp, control: bytes) -> None:
-        """Archives the control state as of `stamp`. Later segments reference it, so that its loss is detected."""
+        """Archives the cluster-wide metadata, such as buckets and users, as of the timestamp `stamp`.
+
+        Later segments reference this snapshot, so that its loss is detected.
+        """
         previous = Stamp(0)
         async for file in self.repository.target.files(control_folder(policy, hold)):
             if isinstance(entry := parse_archive_path(file.path), ControlEntry) and entry.stamp < stamp:

@@ -1,11 +1,11 @@
 """Records unfinished restores, so that a retry does not bring back objects that clients have deleted.
 
-A tracker is a list in each shard of the object versions that clients have changed. Each restore job has its own tracker
-until the job ends. All attempts at one restore also share a second tracker, which records only deletions. The shared
-tracker is closed when the restore finishes, or KEPT_DAYS after the last attempt.
+A tracker is a list, in each metadata shard, of the object versions that clients have changed. Each restore job has its
+own tracker until the job ends. All attempts at one restore also share a second tracker, which records only deletions.
+The shared tracker is closed when the restore finishes, or KEPT_DAYS after the last attempt.
 
-Invariant: if the shared tracker exceeds a limit and must be closed early, the first attempt is marked as `untracked`
-beforehand. A retry therefore never relies on a tracker that has missed deletions.
+Invariant: a retry never relies on a tracker that has missed deletions. The shared tracker is closed early if it exceeds
+a limit. Before that, the first attempt is marked as `untracked`, which makes a retry refuse to resume it.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ class Attempt:
     created: Stamp
     tracker: JobId
     swept: bool = False
-    """The job has ended, and the rows of its own change tracker are deleted."""
+    """Whether the job has ended and its own tracker has been deleted from the shards."""
     untracked: str = ""
     """Why client deletions are no longer tracked, or an empty string while they are."""
 
@@ -106,7 +106,7 @@ async def find_earlier_attempts(dr: DrContext, spec: RestoreSpec, *, before: Job
 
 
 def list_open_restores(dr: DrContext) -> list[Attempt]:
-    """Returns the last attempt at each running or unfinished restore, from this node's control state."""
+    """Returns the last attempt at each running or unfinished restore, from this node's copy of the cluster state."""
     view = dr.meta.view
     known = {entry.value.job: entry.value for entry in _attempts(dr).read_local(view)} if view.has_records(KIND) else {}
     for row in view.live_jobs():
@@ -129,7 +129,7 @@ async def end_attempt(dr: DrContext, job: JobId) -> None:
 async def end_all_attempts(dr: DrContext) -> None:
     """Ends all restore attempts and closes their change trackers.
 
-    Releases before cluster version VERSION would keep the trackers forever.
+    Releases that predate cluster version VERSION do not know these attempts, and would never close their trackers.
     """
     for job in [record.value.job async for record in _attempts(dr).each()]:
         await end_attempt(dr, job)

@@ -1,4 +1,7 @@
-"""Bootstraps a new cluster from a backup: `dwd init` writes a spec, and a worker starts the restore job."""
+"""Creates a new cluster from a backup.
+
+`dwd init` writes a `BootstrapSpec` to a file on the first node, and a worker there starts the restore job.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +32,8 @@ ORIGIN = "origin"
 class BootstrapSpec:
     """Describes the initial restore. `secret` is the repository's key.
 
-    The restore waits for `nodes` nodes, because their number determines which profiles fit.
+    The restore waits until the cluster has `nodes` nodes. Their number determines which replication and erasure-coding
+    profiles the restored buckets can use.
     """
 
     location: str

@@ -29,7 +29,7 @@ class Proof:
     kept: int = 0
     """Versions skipped because something else already existed in their place."""
     left_out: int = 0
-    """Skipped conflict records."""
+    """Skipped conflict records, which hold writes that lost to a concurrent write in another region."""
     unsaved: int = 0
     """Versions whose data the backup lacks. `unsaved_names` lists the first few."""
     unsaved_names: tuple[str, ...] = ()
@@ -45,12 +45,12 @@ class Earlier:
 
     jobs: tuple[JobId, ...] = ()
     tracker: JobId | None = None
-    """The tracker of client deletions since the first attempt."""
+    """The ID under which the metadata shards record what clients have deleted since the first attempt."""
     started: Stamp | None = None
     settled: int = 0
-    """The recovery point up to which the earlier attempts created all saved buckets.
+    """The latest recovery point (a timestamp) for which an earlier attempt finished creating the saved buckets.
 
-    If such a bucket is missing now, it was deleted afterward.
+    If such a bucket is missing now, it was deleted after that attempt created it.
     """
     accounts: bool = False
     """Whether the attempts also restored the accounts."""
@@ -76,16 +76,16 @@ class Restoration:
     """What operators still have to do."""
     accounts: bool = False
     settled: bool = False
-    """All settings are restored."""
+    """Whether the job has finished restoring settings, such as buckets and users."""
     taken_over: str = ""
-    """The result of the take-over that followed."""
+    """The result message of `dwctl backup take-over`, if it was run after this restore."""
     deleted_locked: int = 0
-    """The number of versions deleted during the restore although their saved lock has not expired."""
+    """The number of versions that clients deleted during the restore although the backup has them under object lock."""
     earlier: Earlier = field(default_factory=Earlier)
 
 
 def restorations(dr: DrContext) -> Records[Restoration]:
-    """Returns the records, named `zero_padded_name(job)`."""
+    """Returns the store of restore records. Each record's name is its zero-padded job ID."""
     return dr.records("backup.restored", Restoration)
 
 

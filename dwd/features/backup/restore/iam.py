@@ -20,7 +20,10 @@ from dwd.meta.view import ControlView
 
 
 class IamRestore:
-    """Generates IAM commands from this node's control state, and lists skipped entities in `notes`."""
+    """Generates the commands that create the saved IAM entities which this cluster lacks.
+
+    It adds a line to `notes` for each entity that it cannot restore as saved.
+    """
 
     def __init__(self, view: ControlView, notes: list[str]) -> None:
         self._view, self._notes = view, notes

@@ -1,10 +1,10 @@
-"""Serves reads from the backup repository while a restore runs, for versions that are not yet in the cluster.
+"""Serves reads from the backup repository while a restore runs, for object versions that are not yet in the cluster.
 
 It also looks up the object locks of those versions in the backup. It does so even if the restore serves no reads or has
 stopped unfinished.
 
-Invariant: a version is served from the backup only while its shard would still let the restore write it. The shard
-refuses versions that a client has deleted, so those never reappear.
+Invariant: a version is served from the backup only while its metadata shard would still let the restore write it. The
+shard refuses versions that a client has deleted, so those never reappear.
 """
 
 from __future__ import annotations

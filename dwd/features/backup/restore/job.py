@@ -1,4 +1,4 @@
-"""The job backup.restore. It only reads the repository."""
+"""The restore job, backup.restore. It never writes to the backup repository."""
 
 from __future__ import annotations
 
@@ -78,8 +78,8 @@ class RestoreKind:
     def __init__(self, sources: Sources, flush: Callable[[str, Stamp], Awaitable[None]]) -> None:
         """Creates the job kind.
 
-        `flush` takes a repository and a timestamp. It waits a limited time for this cluster's archives there to reach
-        that timestamp.
+        `flush` takes a repository and a timestamp. It waits a limited time for this cluster's continuous backups to
+        that repository to reach the timestamp.
         """
         self._sources, self._dr, self._flush = sources, sources.dr, flush
 
@@ -111,7 +111,7 @@ class RestoreKind:
         return pending or bool(await attempts.list_ended_attempts(self._dr, spec))
 
     async def _view(self, spec: RestoreSpec) -> View:
-        """Opens the requested backup state. If the archive ends too early, flushes it and tries once more."""
+        """Opens the requested backup state. If continuous backup is not that far yet, waits for it and tries again."""
         reader = await self._sources.reader(spec.repo)
         try:
             return await requested_view(reader, spec)
@@ -246,7 +246,7 @@ class RestoreKind:
         await self._save_record(job, record)
 
     async def _settle(self, job: RunningJob, source: Source) -> None:
-        """Restores the saved control state."""
+        """Restores the saved cluster-wide metadata, such as buckets, users and settings."""
         dr, spec, settings = self._dr, source.spec, Settings(source)
         await dr.meta.refresh_view(deadline=dr.deadline())
         control = await self._apply_later_key_states(source, await source.control(), settings)
@@ -276,7 +276,7 @@ class RestoreKind:
         )
 
     async def _apply_later_key_states(self, source: Source, control: SavedControl, settings: Settings) -> SavedControl:
-        """Disables named keys that were disabled after the recovery point, which an older backup must not undo."""
+        """Marks encryption keys as disabled if they were disabled after the recovery point, so they stay disabled."""
         lacking = {name for name, _ in control.named_keys if settings.is_new(self._dr.meta.view.named_key(name))}
         if not lacking:
             return control
@@ -297,7 +297,7 @@ class RestoreKind:
         return replace(control, named_keys=tuple(keys.items()))
 
     async def _process_items(self, job: RunningJob, source: Source) -> None:
-        """Writes or verifies all items, depending on the job's step."""
+        """Writes or verifies all selected object versions, depending on the job's step."""
         cursor = from_json(_Cursor, job.cursor) if job.cursor else _Cursor()
         done, proof, locked = cursor.done, cursor.proof, cursor.deleted_locked
         async for batch in source.batches(cursor.after):

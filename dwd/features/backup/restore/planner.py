@@ -41,7 +41,11 @@ NOTES_MAX = 40
 
 @dataclass(slots=True)
 class _Survey:
-    """Counts what a restore would do. `hidden` and `lost` count keys, and the other counters count versions."""
+    """Counts what a restore would do.
+
+    `lost` counts the existing objects that it would destroy. `hidden` counts the other keys whose current version
+    differs from the backup. The remaining counters count versions or their bytes.
+    """
 
     whole: bool = True
     versions: int = 0

@@ -1,4 +1,4 @@
-"""Reports the progress of restores to operators and load balancers, from this node's replica of the control group.
+"""Reports the progress of restores to operators and load balancers, from the local replica of the control Raft group.
 
 A new cluster that is created from a backup is *pending* until all its objects are restored. A pending cluster normally
 reports that it is not ready. Otherwise clients would be told that their access keys, buckets or objects do not exist.
@@ -71,7 +71,8 @@ def why_pending(dr: DrContext) -> str:
 def why_not_ready(dr: DrContext) -> str:
     """Returns why the initial restore keeps the cluster from being ready, or an empty string.
 
-    An instant restore that already serves reads counts as ready, because its operator accepts incomplete listings.
+    An instant restore serves reads from the backup for objects that are not restored yet. The cluster counts as ready
+    once those reads work, because the operator who chose that mode accepts incomplete listings.
     """
     if (why := why_pending(dr)) and any(_is_reading_through(row) for row in _list_running(dr)):
         return ""

@@ -1,10 +1,10 @@
-"""Restores the control group records that a backup saved, such as alert channels and schedules.
+"""Restores the saved records of the control Raft group, such as alert channels and schedules.
 
 Records that would make this cluster contact other servers are restored paused, and stay inactive until they are
 resumed.
 
-Invariant: a record that already exists is not changed, unless its kind is merged with the saved record. Merging can
-only add protections, such as legal holds.
+Invariant: a record that already exists is not changed, unless its kind is declared as `merged`. The saved record is
+then merged into it, which can only add protections, such as legal holds.
 """
 
 from __future__ import annotations
@@ -78,8 +78,8 @@ def paused_summary(paths: Iterable[str]) -> str:
 async def _is_present(dr: DrContext, record: SavedRecord) -> bool:
     """Returns whether the record already exists in this cluster.
 
-    A repository record must also have the same secret key, because every restored cluster has a repository named
-    `origin`.
+    For a backup repository, the secret key must match too. The name alone is not enough: every restored cluster calls
+    its source repository `origin`, so the saved `origin` may be a different repository.
     """
     row = await _find(dr, record.path)
     if row is None or not record.path.startswith(f"{REPO_KIND}/"):
@@ -88,9 +88,10 @@ async def _is_present(dr: DrContext, record: SavedRecord) -> bool:
 
 
 def _rebind_to_bucket(record: SavedRecord, rule: Saved, stamps: Mapping[Stamp, Stamp]) -> SavedRecord | None:
-    """Rebinds a record to its restored bucket, or returns None if the bucket was not restored.
+    """Makes a record refer to its restored bucket, or returns None if the bucket was not restored.
 
-    The record's digest is recomputed only if it was valid before.
+    Records identify a bucket by its creation timestamp, and `stamps` maps the old timestamps to the new ones. A record
+    may keep a digest of its body as its secret. That digest is recomputed only if it was valid before.
     """
     if not rule.bucket_stamp:
         return record

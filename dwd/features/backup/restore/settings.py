@@ -1,4 +1,7 @@
-"""Generates the commands that restore the saved control state, adapted to this cluster.
+"""Generates the commands that restore a backup's buckets, users, keys and settings, adapted to this cluster.
+
+The commands are for the control Raft group. A bucket document is one S3 configuration of a bucket, such as its policy
+or lifecycle rules. A remote is a registered external S3 server.
 
 Invariants:
 * whatever existed before the job is unchanged, except that restoring accounts also overwrites cluster settings;
@@ -64,7 +67,10 @@ _SPECIAL = frozenset({*_FIRST, *_ACCESS, *ACTING, REPLICATION, SEEDED})
 
 
 class Settings:
-    """Generates idempotent commands from this node's control state, and collects deviations in `notes`."""
+    """Generates idempotent commands for whatever this cluster lacks of the saved state.
+
+    `notes` collects a message for each item that is not restored exactly as saved.
+    """
 
     def __init__(self, source: Source) -> None:
         self._source, self._dr, self._spec = source, source.dr, source.spec
@@ -110,7 +116,10 @@ class Settings:
         return self._spec.accounts and not self._source.earlier.accounts
 
     def plan_connections(self, control: SavedControl) -> Iterator[ControlCommand]:
-        """Yields only the commands that `--connect` adds: remotes, and the automation of buckets that exist here."""
+        """Yields only the commands that `--connect` adds.
+
+        They restore the remotes, and the lifecycle, notification and logging configurations of buckets that exist here.
+        """
         yield from self._restore_remotes(control)
         for saved in control.buckets:
             if (row := self._view.bucket(saved.name)) and row.owner == saved.owner:
@@ -183,9 +192,10 @@ class Settings:
             raise SafetyRefused("restore.other_owner", message, hint="restore it under another name with --to-bucket")
 
     def is_new(self, row: BucketRow | UserRow | AccessKeyRow | NamedKeyRow | None) -> bool:
-        """Returns whether the restore may still create or configure the row.
+        """Returns whether the restore may still create or configure this bucket, user or key.
 
-        That is true if the row is missing, or was created during a restore attempt, which may have left it incomplete.
+        That is true if it is missing (None), or was created during a restore attempt, which may have left it
+        incomplete.
         """
         return row is None or self._source.was_running(row.created)
 
@@ -210,7 +220,7 @@ class Settings:
             self.notes.append(f"the {', '.join(held)} configuration of bucket {name} is restored only with --connect")
 
     def _fit_profile(self, policy: Policy, what: str) -> str:
-        """Returns the policy's profile, or the automatic profile if this cluster has too few devices."""
+        """Returns the policy's redundancy profile, or the `auto` profile if this cluster has too few devices."""
         try:
             if policy.profile not in {"", AUTO}:
                 self._dr.objects.blocks.validate(policy)
@@ -241,9 +251,9 @@ class Settings:
         )
 
     def _filter_restorable(self, settings: Iterable[tuple[str, str]]) -> Iterator[tuple[str, str]]:
-        """Filters out settings that disable a framework.
+        """Yields the settings, except those that would disable a compliance framework.
 
-        A drill restores no framework, because that would reject the drill's own requests.
+        A recovery drill enables no framework either, because the framework would reject the drill's own requests.
         """
         for name, value in settings:
             if name not in FRAMEWORKS or (SWITCH.parse(value) and not self._spec.drill):
@@ -327,9 +337,9 @@ def build_set_remote(dr: DrContext, saved: SavedRemote) -> SetRemote:
 
 
 def _limit_to_bucket(document: bytes) -> bytes:
-    """Turns the cluster-wide legal holds and retentions in a saved classification into rules for this bucket only.
+    """Limits the cluster-wide legal holds and retention rules in a bucket's saved data classification to that bucket.
 
-    They may have ended since the backup, so they must not spread to other buckets again.
+    Those rules may have ended since the backup, so they must not spread to other buckets again.
     """
     saved = decode_classification(document)
     holds = tuple(replace(rule, everywhere=False) for rule in saved.holds)

@@ -69,7 +69,7 @@ class Source:
         return at > self._asked or any(began < at <= ended for began, ended in self.earlier.ran)
 
     async def control(self) -> SavedControl:
-        """Returns the control state at the recovery point, with only the buckets in scope."""
+        """Returns the saved users, buckets and settings at the recovery point, with only the buckets in scope."""
         control = await asyncio.to_thread(from_json, SavedControl, await self.view.control())
         buckets = {bucket.name: bucket for bucket in control.buckets}
         if following := await self.view.read_next_control_state():  # control is archived some seconds after it changed
@@ -86,7 +86,7 @@ class Source:
         return self._owners.get(bucket, "")
 
     async def batches(self, after: VersionName | None = None) -> AsyncIterator[list[Item]]:
-        """Yields the items in order. Each batch is of one bucket and one shard, and fits one command."""
+        """Yields the versions to restore, in order. A batch has one bucket and one shard, and fits one Raft command."""
         batch: list[Item] = []
         place, weight, size = None, 0, 0
         async for item in self._iter_items(after):
@@ -105,9 +105,10 @@ class Source:
     async def inspect(
         self, bucket: str, sought: Sequence[SoughtVersion], *, whole: bool = False
     ) -> list[InspectedVersion]:
-        """Returns the cluster's current state of these versions. Raises Conflict NO_TRACKER once the tracker has ended.
+        """Returns the cluster's current state of these versions.
 
-        A version that clients deleted since an earlier attempt began also counts as touched.
+        A result is `touched` if a client changed the version during this restore, or deleted it since an earlier
+        attempt began. Raises Conflict NO_TRACKER if a shard no longer tracks client changes for this restore.
         """
         results = await self._inspect(self.job, bucket, sought, whole=whole)
         if deletions := self.earlier.tracker:
@@ -145,7 +146,7 @@ class Source:
         return await self.dr.meta.read_group(group, replace(query, sought=own), deadline=self.dr.deadline())
 
     def find_stamp_to_replace(self, item: Item, latest: InspectedVersion, row: BucketRow) -> Stamp | None:
-        """Returns the stamp of the key's latest version if an overwriting restore must replace it, or None."""
+        """Returns the timestamp of the key's latest version if a restore with `overwrite` must replace it, or None."""
         current = latest.content
         if current is None or latest.touched:
             return None
@@ -166,7 +167,7 @@ class Source:
 
 
 async def requested_view(reader: Reader, spec: RestoreSpec) -> View:
-    """Opens the view that the spec requests. Raises NotFound, Corrupt."""
+    """Opens the backed-up state that `spec` requests, by backup or by time. Raises NotFound or Corrupt."""
     scope = spec.scope if spec.scope.bucket else None
     if not spec.backup:
         return await reader.view_at(spec.at, policy=spec.policy, scope=scope)

@@ -1,6 +1,6 @@
 """Caches the opened backup of each unfinished restore on one node.
 
-Restore jobs, reads served from a backup and object lock checks share the cache.
+The cache has three users: restore jobs, client reads that are served from a backup, and checks of object locks.
 """
 
 from __future__ import annotations

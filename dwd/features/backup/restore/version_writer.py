@@ -1,6 +1,7 @@
-"""Finds the saved versions that are not restored yet, writes their blocks, and commits them to their shard.
+"""Finds the saved versions that are not restored yet, writes their blocks, and commits them to their metadata shard.
 
-Every call first checks what exists, so it is idempotent. A large version resumes after its last staged block.
+Every call first checks what exists, so it is idempotent. The blocks of a large version are recorded in the shard one by
+one (staged), so a retry resumes after the last one.
 
 Invariant: an older version never becomes its key's current version, even if the restore stops halfway. To ensure this,
 a caller that restores only some versions of a key first restores the latest one, which `iter_latest_pending` yields.
@@ -48,7 +49,10 @@ Propose = Callable[[GroupId, ShardCommand], Awaitable[Receipt]]
 
 
 class VersionWriter:
-    """Writes one batch of one bucket. `budget` limits the block bytes that all restores on a node hold in memory."""
+    """Writes one batch of object versions to one bucket.
+
+    `budget` limits the block bytes that all restores on a node hold in memory.
+    """
 
     def __init__(self, source: Source, row: BucketRow, propose: Propose, budget: ByteBudget) -> None:
         self._source, self._row, self._propose, self._budget = source, row, propose, budget
@@ -72,7 +76,7 @@ class VersionWriter:
         await self._write_versions([(item, over) for item, over in zip(heads, hiding, strict=True) if over])
 
     async def repair(self, item: Item) -> None:
-        """Rewrites a version's data. The item must match the version's row in every detail."""
+        """Rewrites an existing version's data. `item` must match the version's stored metadata exactly."""
         await self._write_versions([(item, 0)], repairs=True)
 
     async def _write_versions(self, due: Sequence[tuple[Item, int]], *, repairs: bool = False) -> None:
@@ -170,7 +174,7 @@ class VersionWriter:
 
 
 def encrypt_for_cluster(source: Source, row: BucketRow, item: Item) -> tuple[Content, bytes | None]:
-    """Returns content and inline bytes under this cluster's keys."""
+    """Returns a version's metadata and its inline data, if any, encrypted with this cluster's keys."""
     key, inline = item.slot.key, item.saved.inline
     if inline is not None:
         inline = source.keys.bucket(row).inline.seal(inline, context=encryption_context(row.name, key))
@@ -178,7 +182,7 @@ def encrypt_for_cluster(source: Source, row: BucketRow, item: Item) -> tuple[Con
 
 
 async def fetch_saved_block(source: Source, block: SavedBlock) -> Piece:
-    """Reads a block from the repository. Raises Corrupt, and what its target raises."""
+    """Reads a block from the repository. Raises Corrupt, and whatever the repository's storage raises."""
     data = await source.view.read_block(block)
     return Piece(
         data=data, wire_packing=0, length=block.length, crc32c=block.crc32c, plain=block.plain, packing=block.packing
@@ -186,7 +190,7 @@ async def fetch_saved_block(source: Source, block: SavedBlock) -> Piece:
 
 
 async def iter_key_items(source: Source, bucket: str, key: str) -> AsyncIterator[list[Item]]:
-    """Yields the items of a saved key, a few at a time: it may have millions of versions."""
+    """Yields the saved versions of one key in small batches, because a key may have millions of them."""
     chooser, batch = Chooser(source.spec), list[Item]()
     async for saved in source.view.versions_of(bucket, key):
         batch += chooser.feed_version(saved)
@@ -216,7 +220,8 @@ async def find_pending_version(source: Source, batches: AsyncIterator[list[Item]
 async def iter_latest_pending(source: Source, items: Sequence[Item]) -> AsyncIterator[Item]:
     """Yields the versions to restore before `items`, so that no old version becomes a key's current version.
 
-    For each key at risk, that is the latest version that is not yet restored.
+    That could happen if `items` lacks a key's latest saved version and the cluster has nothing newer. For each such
+    key, this yields the latest version that is not yet restored.
     """
     whole = {item.slot.key for item in items if item.resume}
     partial = sorted((item for item in items if item.slot.key not in whole), key=lambda item: item.content.modified)

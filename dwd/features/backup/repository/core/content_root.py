@@ -1,9 +1,11 @@
 """Computes the content root: a digest of a set of object versions that any cluster can recompute from its own data.
 
-It is the sum of the versions' SHA-256 digests, modulo 2**256. So order does not matter, and a job can keep a partial
-sum in its cursor. It leaves out what a restore changes: names of blobs, wrapped keys, and headers.
+It is the sum of the versions' SHA-256 digests, modulo 2**256. Order therefore does not matter, and a job can save a
+partial sum and resume from it. The digest leaves out what a restore changes: the names of stored blocks, wrapped keys,
+and headers.
 
-Hazard: a sum detects accidents, but not deliberate collisions. The Merkle root guards against forgery.
+Hazard: a sum detects accidents, but not deliberate collisions. The separate Merkle root in each backup's manifest
+guards against forgery.
 """
 
 from __future__ import annotations

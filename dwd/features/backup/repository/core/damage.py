@@ -23,7 +23,7 @@ def make_damaged_error(path: str, how: str = "was modified, truncated or replace
 
 
 def make_unlisted_error(path: str) -> Corrupt:
-    """Returns the error for a file that exists although the target's listing leaves it out."""
+    """Returns the error for a file that exists although the repository's storage does not list it."""
     hint = "repair the target before you prune"
     return Corrupt("repository.unlisted", f"{path} exists, but the target does not list it", hint=hint, file=path)
 

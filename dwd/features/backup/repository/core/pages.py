@@ -32,7 +32,7 @@ def cut_pages(rows: Sequence[Row], page_bytes: int) -> tuple[list[Sequence[Row]]
 
 
 def apply_row_changes(rows: Iterable[Row], changes: Iterable[Row]) -> list[Row]:
-    """Returns the rows that are left after the changes, in order."""
+    """Applies the changes to the rows, and returns the result sorted. A change with an empty value removes its row."""
     return sorted(row for row in dict(chain(rows, changes)).items() if row[1])
 
 

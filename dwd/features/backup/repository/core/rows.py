@@ -1,4 +1,6 @@
-"""Encodes object versions as rows. All numbers are big-endian.
+"""Encodes the object versions of a backup as rows, which are pairs of a sort key and a value.
+
+All numbers are big-endian. "fields" is a sequence of length-prefixed byte strings.
 
     fields    (length u32 | bytes)*
     sort key  bucket | 00 | key, with 00 written as 00 ff | 00 00 | version u64
@@ -6,6 +8,9 @@
     facts     size u64 | modified u64 | locked until u64 | lock mode u8 | legal hold, marker, versioned, inline: u8 each
     parts     fields, each: size u64 | checksum
     blocks    fields, each: length u32 | crc32c u32 | plain u32 | packing u32 | within u64 | blob size u8 | blob | salt
+
+The names are those of `SavedVersion`, `Content` and `SavedBlock`. `sealing` says how the object is encrypted, `inline`
+is the data of a small object, and `marker` is set for a delete marker.
 
 Invariant: sort keys compare as `VersionName`s do.
 Hazard: the decoders trust their input. It must be authenticated first.

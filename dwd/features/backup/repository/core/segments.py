@@ -3,7 +3,7 @@
 The names say which changes a file covers, so a listing is enough to tell what can be restored.
 
     archive/POLICY/HOLD/SHARD/LAST-WATERMARK-AFTER   a segment, which holds a range of changes (see `Segment`)
-    archive/POLICY/HOLD/control/STAMP-PREVIOUS       a snapshot of the control state, as the caller gave it
+    archive/POLICY/HOLD/control/STAMP-PREVIOUS       a snapshot of the control state (buckets, users and settings)
 
 HOLD is the archive's number. Every number in a name has 16 hex digits.
 
@@ -52,7 +52,10 @@ class Segment:
 
 @frozen
 class ControlEntry:
-    """An archived control state, valid from `stamp`. `previous` is the preceding entry's stamp, or 0."""
+    """An archived snapshot of the control state: the cluster-wide metadata, such as buckets and users.
+
+    It is valid from the timestamp `stamp`. `previous` is the timestamp of the preceding snapshot, or 0.
+    """
 
     policy: str
     hold: int

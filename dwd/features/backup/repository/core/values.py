@@ -1,4 +1,7 @@
-"""The documents of a repository. They are stored as JSON, so the names of their fields are part of the format."""
+"""Defines the metadata of a backup repository, such as its configuration and its manifests.
+
+These values are stored as JSON, so the names of their fields are part of the format.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,11 @@ from dwd.features.backup.core.saved import Scope
 
 @frozen
 class Recipient:
-    """Somebody who can open the repository. `escrow` marks an identity that is kept offline."""
+    """A public key whose private key can open the repository.
+
+    `wrapped` is the repository's key, encrypted for this public key. `escrow` means that the private key is kept
+    offline.
+    """
 
     recipient: str
     escrow: bool = False
@@ -38,9 +45,9 @@ class Config:
 
 @frozen
 class Page:
-    """Describes a file of sorted rows, whose lowest and highest sort keys are `first` and `last`.
+    """Describes a file that lists object versions in sorted order, from the sort key `first` to the sort key `last`.
 
-    `closed` means that the page ends at a content-defined boundary, not merely at the last row.
+    `closed` means that the page ends at a content-defined boundary, and not just because no versions were left.
     """
 
     path: str
@@ -53,7 +60,7 @@ class Page:
     packs: tuple[str, ...]
     unsaved: int = 0
     pack_bytes: tuple[int, ...] = ()
-    """The bytes that the page uses in each of its packs. Release 1.1 does not record them."""
+    """How many bytes the page's objects use in each of its packs (data files). Release 1.1 does not record this."""
 
 
 @frozen
@@ -68,7 +75,7 @@ class Tree:
 
     @property
     def merkle_root(self) -> str:
-        """The root of RFC 6962 over the paths of pages and packs, which are digests of their contents."""
+        """The Merkle root (RFC 6962) over the paths of all pages and packs. Each path is a digest of its file."""
         paths = [*(page.path for page in self.pages), *self.packs]
         level = [hashlib.sha256(b"\0" + path.encode()).digest() for path in paths] or [hashlib.sha256().digest()]
         while len(level) > 1:
@@ -87,7 +94,10 @@ class ShardPosition:
 
 @frozen
 class ArchiveEnd:
-    """Records that the policy's archive with the number `hold` was written at least up to `stamp`."""
+    """Records that an archive, the changes copied continuously after a backup, reached at least the time `stamp`.
+
+    `hold` is the archive's number within its backup policy.
+    """
 
     hold: int
     stamp: int
@@ -95,7 +105,12 @@ class ArchiveEnd:
 
 @frozen
 class Manifest:
-    """One backup. `tree` and `control` are paths. `previous` is the SHA-256 of the manifest numbered one less."""
+    """Describes one backup, taken at the timestamp `cut`.
+
+    `tree` is the path of its list of object versions. `control` is the path of its cluster-wide metadata, such as
+    buckets and users. `hold` is the number of the archive that holds later changes. `previous` is the SHA-256 of the
+    preceding manifest.
+    """
 
     number: int
     previous: str
@@ -115,7 +130,7 @@ class Manifest:
     unsaved: int = 0
     """The number of versions saved without their data."""
     automatic: bool = False
-    """Whether the archiver started this backup. Retention rules do not count such backups."""
+    """Whether continuous backup started this backup on its own. Retention rules do not count such backups."""
     archived: tuple[ArchiveEnd, ...] = ()
 
     @property
@@ -130,7 +145,10 @@ class Manifest:
 
 @frozen
 class Stub:
-    """Stands in the chain for a manifest that was pruned. `digest` is the SHA-256 of that manifest's file."""
+    """A placeholder for a pruned manifest, which keeps the hash chain of manifests intact.
+
+    `digest` is the SHA-256 of that manifest's file.
+    """
 
     number: int
     previous: str

@@ -189,7 +189,7 @@ def _read_in_steps(stream: BinaryIO, length: int) -> bytes:
 def _write_in_steps(stream: BinaryIO, pieces: Sequence[bytes]) -> None:
     """Writes the pieces, and syncs after every STEP_BYTES until one such step completes quickly.
 
-    A single large sync would show no progress on a mount behind a slow link.
+    On a slow network mount, a single large sync would show no progress, so the call would time out.
     """
     now = SystemClock().monotonic
     unsynced, is_fast, began = 0, False, now()

@@ -1,4 +1,4 @@
-"""Opens a backup target without a running cluster, from a directory path or an S3 URL."""
+"""Opens a backup repository's storage without a running cluster, from a directory path or an S3 URL."""
 
 from __future__ import annotations
 
@@ -26,7 +26,10 @@ from dwd.runtime.clock import SystemClock, SystemRng
 
 @asynccontextmanager
 async def open_target(location: str) -> AsyncIterator[Target]:
-    """Opens a directory, or `s3://bucket/prefix` as AWS's tools do. Raises InvalidArgument, Unauthenticated."""
+    """Opens a directory or an `s3://bucket/prefix` URL. Raises InvalidArgument or Unauthenticated.
+
+    For S3, the endpoint and credentials come from the same environment variables and files that the AWS CLI uses.
+    """
     if ":" not in location.partition("/")[0] and location:
         yield DirectoryTarget(Path(location))
         return

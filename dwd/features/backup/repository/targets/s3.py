@@ -1,6 +1,7 @@
 """Stores a backup repository under a prefix of an S3 bucket.
 
-A file is created with `If-None-Match: *`, or under a lock file where the server lacks that.
+An existing file must never be overwritten, so files are created with `If-None-Match: *`. If the server does not support
+that header, writers use lock files instead.
 """
 
 from __future__ import annotations

@@ -23,7 +23,7 @@ PART_BYTES = 16
 
 @frozen
 class Item:
-    """A saved version and its place in the cluster."""
+    """A saved object version and its destination. `slot` is the key and version ID that it gets in `bucket`."""
 
     saved: SavedVersion
     bucket: str
@@ -34,7 +34,10 @@ class Item:
 
     @property
     def is_conflict_record(self) -> bool:
-        """Whether it is a conflict record, which means nothing without the federation that made it."""
+        """Whether the version records a write that lost a conflict with another region.
+
+        Such a record has meaning only among the regions that produced it, so it is not restored as a version.
+        """
         return is_hidden_version(self.slot.name)
 
     @property

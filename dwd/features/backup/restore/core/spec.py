@@ -46,13 +46,16 @@ class RestoreSpec:
     accounts: bool
     """Also restores users, access keys, tokens and cluster settings."""
     connect: bool
-    """Whether to also restore remotes and bucket automation rules, and to resume paused alert channels and sinks."""
+    """Whether to also restore what contacts other servers or acts automatically.
+
+    That is remote S3 servers, lifecycle rules, notifications, access logs, alert channels and SIEM sinks.
+    """
     instant: bool
     """Serves reads of not yet restored objects from the repository, even in buckets that existed before."""
     fresh: bool
     """Ignores unfinished attempts at the same restore, so objects that clients deleted since then are restored."""
     drill: bool
-    """Whether this restore is a drill, in which only this cluster's own keys get access.
+    """Whether this restore is a recovery drill, after which only this cluster's own credentials give access.
 
     No saved access key, token, access rule or compliance framework is restored.
     """
@@ -106,9 +109,10 @@ def parse_spec(arguments: Mapping[str, str]) -> RestoreSpec:
 
 
 def parse_at(text: str) -> Stamp | None:
-    """Parses an ISO 8601 time with a zone, and returns the last stamp of that millisecond.
+    """Parses an ISO 8601 time with a zone, and returns the highest `Stamp` within that millisecond.
 
-    Returns None for "latest" or an empty string. Raises InvalidArgument.
+    A `Stamp` is a timestamp that is finer than a millisecond. Returns None for "latest" or an empty string. Raises
+    InvalidArgument.
     """
     if text in {"", "latest"}:
         return None
