@@ -1,8 +1,8 @@
 """Passes an escrow identity, the offline key of a backup repository, from an operator to the node running a drill.
 
 That node publishes a temporary public key, and keeps the private key only in memory. The identity is encrypted to that
-public key, and sent through the control group. The copy that remains in the Raft log therefore cannot be decrypted
-later, even with the cluster's keys.
+public key, and sent through the control Raft group. A copy remains in the Raft log, but the private key is gone after
+the drill. The copy therefore cannot be decrypted later, even with the cluster's keys.
 """
 
 from __future__ import annotations

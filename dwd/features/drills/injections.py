@@ -1,7 +1,8 @@
 """Tracks the faults that drills inject into the real cluster, so that any node can revert them.
 
 Invariants:
-* a fault is recorded before it is injected, and its record stays until the control group shows that the fault is gone;
+* a fault is recorded in the control Raft group before it is injected, and its record stays until the cluster state
+  shows that the fault is gone;
 * each fault is injected by a child job. Creating that job requires the drill job's lease, so a node that no longer runs
   the drill cannot inject anything.
 """

@@ -195,7 +195,10 @@ class DrillKind:
         return with_verdict(drill.report)
 
     async def _run_monitored(self, drill: DrillRun) -> None:
-        """Runs the scenario while monitoring health and disk space. The plan may be stale, so it is checked again."""
+        """Runs the scenario while monitoring the cluster's health and the disk space.
+
+        It first repeats the planning checks, because the cluster may have changed since the job was planned.
+        """
         dr, scenario = self._dr, self._scenario_of(drill.spec)
         require_space(dr.scratch, (await scenario.outline(drill.spec)).scratch_bytes)
         if drill.spec.live:

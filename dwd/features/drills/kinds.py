@@ -1,4 +1,4 @@
-"""Declares what drills store in the control group."""
+"""Declares the kinds of records that drills store in the control Raft group."""
 
 from __future__ import annotations
 

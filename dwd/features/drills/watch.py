@@ -1,4 +1,4 @@
-"""Exports gauges for failed and overdue drills from the control group leader."""
+"""Exports gauges for failed and overdue drills. Only the leader of the control Raft group reports them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
 """Intrusion detection: watches the requests of all APIs for attacks, and throttles or locks out their senders.
 
-`middleware` counts requests. `worker` reports the counts to the control leader, which runs the detectors.
+`middleware` counts requests. `worker` reports the counts to the leader of the control Raft group, which runs the
+detectors.
 """

@@ -163,7 +163,10 @@ def _encode_allowance(allowance: Allowance) -> pb.Allowance:
 
 
 async def unlock(store: IntrusionStore, target: str, now_ms: int) -> list[Lockout]:
-    """Ends and returns the lockouts that match `target`, and resets their repeat counts. Raises NotFound."""
+    """Ends and returns the lockouts that match `target`. Raises NotFound.
+
+    Earlier lockouts of the target are forgotten too, so they do not lengthen its next lockout.
+    """
     target = _normalize_target(target)
     matching = [lockout for lockout in await store.read_lockouts_with_quorum() if lockout.subject.matches(target)]
     if not (ended := [lockout for lockout in matching if now_ms < lockout.until_ms]):

@@ -1,4 +1,4 @@
-"""Writes detections to the audit log, the daemon's log and the metrics, and reads them back from the audit log."""
+"""Writes detected attacks to the audit log, the daemon's log and the metrics, and reads them from the audit log."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _log = structlog.get_logger("dwd.monitor")
 
 
 class DetectionLog:
-    """Records and queries detections. Only the control group leader has any to record."""
+    """Records and queries detections. Only the control Raft group's leader runs detectors, so only it records."""
 
     def __init__(self, audit: AuditLog, reader: AuditReader) -> None:
         self._audit, self._reader = audit, reader
@@ -39,7 +39,10 @@ class DetectionLog:
         _FOUND.add(finding.answer is not Action.NOTE, detector=finding.detector.value)
 
     def record(self, finding: Detection, now_ms: int) -> None:
-        """Records an audit event with the detector as its code, the subject as its target and the action as `after`."""
+        """Writes a detection to the audit log.
+
+        In the event, `code` is the detector, `target` is the suspected key or address, and `after` is the action taken.
+        """
         subject, lockout = finding.subject, finding.lockout
         done = finding.answer.value + (f" until {format_time(lockout.until_ms)}" if lockout else "")
         event = AuditEvent(

@@ -1,4 +1,4 @@
-"""Declares what attack detection stores in the control group."""
+"""Declares the kinds of records that attack detection stores in the control Raft group."""
 
 from __future__ import annotations
 

@@ -32,7 +32,7 @@ class LockoutFilter:
         self.on_follow: Callable[[frozenset[str]], None] = lambda _: None
 
     def update(self, policy: Policy, lockouts: Iterable[Lockout], allowances: Sequence[Allowance]) -> None:
-        """Loads the current policy, lockouts and allow-list of the control group."""
+        """Replaces the policy, the lockouts and the allow-list that this filter applies."""
         if policy.slow_rate != self._policy.slow_rate:
             self._rate_limiter = _build_rate_limiter(policy)
         active = [lockout for lockout in lockouts if policy.watching and self._clock.unix_ms() < lockout.until_ms]
@@ -68,9 +68,10 @@ class LockoutFilter:
                 raise Busy(SLOWED, "the key is throttled", hint=hint, retry_after_seconds=1)
 
     def mask_failure(self, credential: str, address: str) -> Unauthenticated | None:
-        """Returns the error to send instead of the true reason for a failed sign-in, if any.
+        """Returns the error to send instead of the true reason for a failed sign-in, or None to send the true reason.
 
-        Otherwise a blocked address would learn which keys exist, and a locked-out attacker which guess was right.
+        The true reason would tell a blocked address which keys exist. It would also tell a locked-out attacker which
+        guess of a secret was right.
         """
         lock = next(
             (lockout for lockout in self._find_lockouts(credential, address) if lockout.answer is Action.LOCK), None
@@ -89,7 +90,7 @@ class LockoutFilter:
                     yield lockout
 
     def _find_address_block(self, credential: str, address: str) -> Unauthenticated | None:
-        """Returns the uniform error for all failures, if the address is blocked."""
+        """Returns the one error that all failed sign-ins from a blocked address get, or None if it is not blocked."""
         for place in host_and_network_of(address):
             if (block := self._lockouts.find("", place, self._clock.unix_ms())) is not None:
                 known = self._directory.credential(credential)

@@ -1,7 +1,7 @@
 """Connects intrusion detection to a node's requests. It applies lockouts to new requests, and counts finished ones.
 
-Hazard: this code runs for every request, so it must be fast. It reads control state only for a failed sign-in or a
-matching lockout.
+Hazard: this code runs for every request, so it must be fast. It looks up accounts in the cluster state only for a
+failed sign-in, or for a credential that has a lockout.
 """
 
 from __future__ import annotations
@@ -111,9 +111,10 @@ class IntrusionMiddleware:
             use.listed = True
 
     def _count_failure(self, request: Request) -> None:
-        """Counts a failed sign-in if the API's error code shows that it was a guess.
+        """Counts a failed sign-in if its error code is in GUESSES.
 
-        The error code decides, because a valid key that has not yet reached this node must not count as a guess.
+        It relies on the error code rather than on this node's list of keys. A valid key may not have been replicated to
+        this node yet, and must not count as a guess.
         """
         if request.code in GUESSES and (address := host_and_network_of(request.address)[0]):
             exists = request.code != UNKNOWN_KEY and self._directory.credential(request.credential) is not None

@@ -1,4 +1,4 @@
-"""Stores the state of intrusion detection in the control group, and reads accounts from there.
+"""Stores the state of intrusion detection in the control Raft group, and reads accounts from there.
 
 It uses these records:
 
@@ -37,17 +37,17 @@ FAMILIAR = "security.familiar/"
 ADMINS_MAX = 100
 """The most administrator credentials that are read.
 
-Omitting some is safe. The last administrator is never locked out, so at worst another administrator is mistaken for the
-last one and is not locked out either.
+They are read to make sure that the last administrator is never locked out. Omitting some is safe: at worst, an
+administrator is mistaken for the last one and is not locked out.
 """
 SWEPT_AT_ONCE = 8
 """Each write of known networks also checks this many accounts for expired records."""
 
 
 class IntrusionStore:
-    """Implements `Directory`. Reads use the local copy of the control state.
+    """Implements `Directory`. Reads use this node's replica of the control group.
 
-    Every method raises Unavailable while there is no such copy, and writes raise whatever proposals raise.
+    Every method raises Unavailable while there is no such replica. Writes also raise the errors of a Raft proposal.
     """
 
     def __init__(self, meta: MetaClient, clock: Clock) -> None:

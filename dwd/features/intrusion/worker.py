@@ -1,4 +1,4 @@
-"""Reports each node's request counts to the control group leader, which analyzes them for attacks.
+"""Reports each node's request counts to the leader of the control Raft group, which analyzes them for attacks.
 
 Only the leader keeps the sliding windows, runs the detectors and decides on lockouts.
 
@@ -160,7 +160,7 @@ class IntrusionWorker:
     async def _send(self, report: Report) -> None:
         """Sends a report, and keeps it for a retry only if it certainly did not arrive.
 
-        If a report were counted twice, three failures would be enough to lock a key.
+        A report that arrived twice would count each failed sign-in twice, and lock a key at half the configured limit.
         """
         self._unsent = None
         try:

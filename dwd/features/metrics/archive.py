@@ -6,9 +6,9 @@ deleted. Samples that an earlier process left in the journal become chunks at th
 
 Invariants:
 * the file and its write-ahead log together stay below `bytes_max`;
-* a chunk is marked as `folded` once it is downsampled into a coarser chunk. Each counter increase is in exactly one
-  unmarked chunk, until it expires;
-* a chunk's age is the number of stretches recorded after it, not clock time, so a clock jump deletes nothing.
+* a chunk is marked as `folded` once it is downsampled into a coarser chunk. Until it expires, each counter increase is
+  in exactly one chunk without that mark, so summing those chunks counts it once;
+* chunks expire by the number of stretches recorded after them, not by clock time, so a clock jump deletes nothing.
 
 Hazard: the history may lose data. A damaged chunk is read as a gap, and a damaged file is replaced by an empty one.
 """
@@ -99,7 +99,7 @@ class Archive:
         return last, ahead
 
     def recover(self) -> None:
-        """Makes chunks of the samples that an earlier process left in the journal."""
+        """Converts the samples that an earlier process left in the journal into chunks."""
         if self._recovered:
             return
         with self._connect() as db:
@@ -292,7 +292,10 @@ class Archive:
 
 @contextmanager
 def _transaction(db: apsw.Connection) -> Iterator[None]:
-    """Runs a transaction. SQLite rolls back by itself on a full disk, and a second rollback would hide that error."""
+    """Runs a transaction, and rolls it back after an error only if it is still open.
+
+    SQLite rolls back by itself on a full disk. A second rollback would fail and hide the original error.
+    """
     db.execute("BEGIN")
     try:
         yield

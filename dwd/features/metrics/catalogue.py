@@ -1,7 +1,8 @@
-"""Lists all metrics, and the read functions that each one supports.
+"""Lists all metrics, and the read functions (such as rate or quantile) that each one supports.
 
-A process declares only the metrics of the modules that it has loaded, but other nodes and earlier runs record more.
-`make docs` therefore writes all declarations to catalogue.jsonl, which this module reads.
+A process knows only the metrics of the modules that it has loaded. The history may contain others, which other nodes or
+earlier processes recorded. `make docs` therefore writes all metric declarations to catalogue.jsonl, which this module
+reads.
 """
 
 from __future__ import annotations
@@ -66,7 +67,7 @@ def supported_reads(instrument: metrics.Instrument) -> tuple[Read, ...]:
 
 
 def require_supported_query(query: Query, instrument: metrics.Instrument) -> None:
-    """Raises InvalidArgument when the metric cannot be read in that way, or lacks a label that the query names."""
+    """Raises InvalidArgument if the metric lacks the query's read function, or a label that the query names."""
     if query.read not in supported_reads(instrument):
         raise InvalidArgument(
             "metrics.query",

@@ -1,11 +1,13 @@
-"""Encodes chunks and samples as bytes.
+"""Encodes the metrics history as bytes.
 
-chunk   u8 format | zstd, with checksum, of:  u32 n | n bytes of JSON | the columns
-JSON    [start, step, slots, [[[[label, value], ...], [part, ...]], ...]]
-columns little-endian doubles, `slots` for each part in the order of the JSON, shuffled: first the first byte of
-every double, then the second, and so on. Bytes at the same position are similar, so this compresses well.
+A chunk holds one metric's series over a range of time slots. A sample holds all metrics for one slot. Each series has
+one or more parts, which are named numbers such as `count` and `sum`.
 
-sample  u8 format | zstd, with checksum, of JSON:  {metric: [[[[label, value], ...], {part: number}], ...]}
+    chunk   u8 format | zstd, with checksum, of:  u32 n | n bytes of JSON | the columns
+    JSON    [start, step, slots, [[[[label, value], ...], [part, ...]], ...]]
+    columns little-endian doubles, `slots` for each part in the order of the JSON, shuffled: first the first byte of
+            every double, then the second, and so on. Bytes at the same position are similar, so this compresses well.
+    sample  u8 format | zstd, with checksum, of JSON:  {metric: [[[[label, value], ...], {part: number}], ...]}
 """
 
 from __future__ import annotations
@@ -54,7 +56,10 @@ def unpack_chunk(packed: bytes) -> Chunk:
 
 
 def pack_samples(samples: Mapping[str, Sample]) -> bytes:
-    """Encodes the samples one metric at a time, because each JSON call holds the GIL and blocks the event loop."""
+    """Encodes the samples of one time slot.
+
+    It encodes one metric at a time, because one large JSON call would hold the GIL and block the event loop.
+    """
     members = (_dump_json(metric) + b":" + _dump_json(list(sample.items())) for metric, sample in samples.items())
     return _compress(b"{" + b",".join(members) + b"}")
 

@@ -1,6 +1,7 @@
-"""Answers a query: each node reduces its own chunks to a partial answer, and the querying node merges them.
+"""Evaluates a query on the metrics history.
 
-A partial answer holds values that can be merged exactly: sums and counts for means, buckets for quantiles.
+Each node reduces its own stored series to a partial answer, and the querying node merges these answers. A partial
+answer holds values that can be merged exactly: sums and counts for means, and histogram buckets for quantiles.
 
 Source: quantiles are interpolated inside their bucket as Prometheus's `histogram_quantile` does it.
 """
@@ -61,10 +62,10 @@ class Held:
 
 @dataclass(slots=True, kw_only=True)
 class Evaluation:
-    """Reduces one node's chunks to a partial answer. Pass the chunks in order, oldest first.
+    """Reduces one node's chunks (a metric's values over a time range) to a partial answer.
 
-    Each window is a start and end in Unix seconds. A slot partly inside a window contributes that fraction of its
-    increase.
+    Pass the chunks in order, oldest first. `windows` has the start and end, in Unix seconds, of each point of the
+    result. If a time slot lies partly inside a window, it contributes the same fraction of its counter increase.
     """
 
     query: Query
@@ -126,8 +127,8 @@ class Evaluation:
     def _is_sum_across_nodes(self) -> bool:
         """Returns whether the query sums gauge values across nodes.
 
-        Such a sum must read all series at the same moment. Adding up each series's last value would count twice
-        anything that moved between nodes.
+        Such a sum must read all series at the same moment. Otherwise a quantity that moved from one node to another
+        within the window would be counted on both nodes.
         """
         return self.query.read is Read.VALUE and self.query.combine is Combine.SUM and NODE not in self.query.by
 

@@ -33,7 +33,10 @@ from dwd.runtime.observability.query import Query, Read, Span
 STEP_SECONDS_MIN = 2.0
 """The smallest change of the wall clock against the monotonic clock that counts as a clock step."""
 UNDONE_SECONDS_MAX = 5.0
-"""A backward clock jump cancels a forward jump if their sizes differ by at most this."""
+"""The tolerance for treating a backward clock jump as the correction of an earlier forward jump.
+
+The sizes of the two jumps may differ by at most this many seconds.
+"""
 STEP = FINEST.step
 DISK_SECONDS = 5.0
 """The longest wait for a sample to be written to disk.
@@ -234,7 +237,7 @@ class LocalHistory:
         self._failure, self._writing_since = "" if error is None else str(error), None
 
     def _compute_window_ends(self, span: Span, caller_unix_ms: int) -> list[int]:
-        """Returns when each window ends on this node's timeline."""
+        """Returns when the window of each result point ends, in the time of this node's `Timeline`."""
         now = self._timeline.now()
         skew = now - caller_unix_ms / 1000
         last = span.end_unix_ms / 1000 + (skew if abs(skew) >= SKEW_SECONDS_MIN else 0) if span.end_unix_ms else now
@@ -306,8 +309,8 @@ class Timeline:
     """Provides the history's time in Unix seconds. It follows the wall clock, but does not jump backward with it.
 
     * If the clock jumps back, the timeline continues, and stays ahead of the clock.
-    * If the clock jumps forward, the timeline first gives up its lead. The rest becomes a gap, because a suspended
-      machine looks the same.
+    * If the clock jumps forward, the jump first reduces the time by which the timeline is ahead. The rest of the jump
+      becomes a gap in the history, because it cannot be told apart from a suspended machine.
     * If a forward jump is later undone, the timeline goes back too, and the data recorded in between is dropped.
 
     Queries are shifted by the offset from the caller's clock, so "an hour ago" means the same on all nodes.

@@ -125,7 +125,10 @@ class Stretch:
 
 
 class Recent:
-    """Holds the newest samples in memory. A closed stretch is immutable, so another thread may read it."""
+    """Holds the newest samples in memory, in ten-minute ranges (`Stretch`).
+
+    A completed range never changes, so another thread may read it.
+    """
 
     def __init__(self) -> None:
         self.end = 0
@@ -139,7 +142,7 @@ class Recent:
         return self._stretches[0].start if self._stretches else math.inf
 
     def put(self, at: int, samples: Mapping[str, Sample]) -> Work[None]:
-        """Fills the slot that begins at `at`, which is not before the newest."""
+        """Stores the samples in the time slot that begins at `at`. That slot must not be older than the newest slot."""
         if at != self.end or not self._stretches or at >= self._stretches[-1].end:
             yield from self.flush()
         if not self._stretches or at >= self._stretches[-1].end:

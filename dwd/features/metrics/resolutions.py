@@ -1,8 +1,8 @@
 """Defines the resolutions of the metrics history, and downsamples finer ones into coarser ones.
 
 Each resolution divides time into fixed ranges, called stretches. A chunk holds one metric's values for one stretch.
-When a coarse stretch ends, its chunks are built from the finer chunks on disk. Coarse data therefore never accumulates
-in memory, where a crash would lose it.
+When a coarse stretch ends, its chunks are built from the finer chunks on disk. Coarse data is not accumulated in
+memory, because a crash would lose it there.
 """
 
 from __future__ import annotations
@@ -35,9 +35,10 @@ from dwd.features.metrics.columns import (
 
 @frozen
 class Resolution:
-    """One resolution. `step` is the slot length, `stretch` the chunk length and `kept` the retention, in seconds.
+    """One resolution of the metrics history.
 
-    `share` is the fraction of the file that it may use when space is short.
+    `step` is the time per stored value, `stretch` is the time per chunk, and `kept` is the retention, all in seconds.
+    `share` is the fraction of the history file that this resolution may use when space is short.
     """
 
     step: int

@@ -119,7 +119,7 @@ def split_into_query_spans(since_ms: int, until_ms: int, *, now_ms: int) -> Iter
 
 
 def _split_span(span: Span) -> tuple[Span, Span]:
-    """Returns the older half, and the newer one."""
+    """Splits a time span in two, and returns the older half first."""
     newer = span.point_count // 2 * span.step
     older = replace(span, seconds=span.seconds - newer, end_unix_ms=span.end_unix_ms - newer * 1000)
     return older, replace(span, seconds=newer - span.step)

@@ -40,7 +40,10 @@ _EVICTED = metrics.counter(
 
 
 class HistoryWorker:
-    """Samples the metrics every ten seconds. Disk failures are not raised, because backing off would lose samples."""
+    """Samples the metrics every ten seconds.
+
+    It does not raise disk failures. A worker that raises an error is run less often, which would lose samples.
+    """
 
     name = "metrics.history"
 

@@ -18,7 +18,7 @@ class Result(StrEnum):
     FAILED = "failed"
     TIMED_OUT = "timed out"
     STOPPED = "stopped"
-    """An operator or a stop condition ended the drill, which then proves nothing."""
+    """An operator, a safety check or the loss of its node ended the drill early, so it proves nothing."""
 
 
 @frozen

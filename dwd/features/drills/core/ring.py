@@ -20,10 +20,10 @@ def canary_body(number: int, size: int = _CANARY_BYTES) -> bytes:
 
 
 def verify_canary_ring(slots: Sequence[bytes | None]) -> tuple[int, list[int]]:
-    """Checks the contents of the canary keys against the newest intact canary among them.
+    """Checks that the canary keys hold a consistent state. `slots` has the content of each key, or None.
 
-    Returns that canary's number, or -1 if there is none, and the slots whose content is not what it should be after
-    that canary was written.
+    Returns the number of the newest intact canary, or -1 if there is none. Also returns the indexes of the keys whose
+    content differs from what they held just after that canary was written.
     """
     claimed = ((int.from_bytes(body[:_NUMBER_BYTES]), body) for body in slots if body)
     newest = max((number for number, body in claimed if body == canary_body(number)), default=-1)

@@ -1,4 +1,4 @@
-"""Lists the scenarios with their default objectives, and parses the arguments of the job `drill.run`."""
+"""Lists the drill scenarios with their default RTO and RPO, and parses the arguments of the job `drill.run`."""
 
 from __future__ import annotations
 

@@ -60,7 +60,10 @@ class Corruption:
 
 
 def _corrupt_samples(root: Path, samples: Iterable[bytes]) -> int:
-    """Flips the first byte of each sample's first occurrence, and returns the number of flips."""
+    """Finds each byte string of `samples` in the node's volume files, and corrupts its first byte there.
+
+    Only the first occurrence is corrupted. Returns the number of corrupted bytes.
+    """
     left, flipped = set(samples), 0
     for volume in root.glob("n1/data/devices/*/volumes/*"):
         if not volume.stat().st_size:

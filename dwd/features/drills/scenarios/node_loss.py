@@ -1,4 +1,4 @@
-"""Simulates the loss of a node, by killing one in a scratch cluster or by draining one in the real cluster."""
+"""Simulates the loss of a node, by killing one in a temporary (scratch) cluster or draining one in the real cluster."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ class KilledNode:
 
 
 class DrainedNode:
-    """The scenario that drains a real node. The drain's plan decides whether the cluster can spare it."""
+    """The scenario that drains a real node. It runs only if the job `node.drain` finds that draining is safe."""
 
     def __init__(self, dr: DrContext) -> None:
         self._dr = dr

@@ -51,9 +51,9 @@ class Probes:
         return absent
 
     async def prove(self, bucket: RemoteBucket, claim: str) -> list[int]:
-        """Reads all test objects back, and records in the report, under `claim`, whether all exist.
+        """Reads all test objects back, and returns the numbers of the missing objects.
 
-        Returns the numbers of the missing objects.
+        It adds a check with the description `claim` to the report. The check passes if no object is missing.
         """
         lost, count = await self.find_missing(bucket), len(self.acknowledged)
         self._drill.check(claim, not lost, f"{count - len(lost)} of {count} objects read back, byte for byte")

@@ -44,7 +44,7 @@ _FENCE = ("failover", "region", "east", "--to", "west", "--unplanned", "--reason
 
 
 class CutRegion:
-    """The scenario that isolates a scratch region, fails it over, and fails it back."""
+    """The scenario that isolates a region of a temporary federation, fails it over, and fails it back."""
 
     async def outline(self, spec: DrillSpec) -> DrillPlan:
         del spec

@@ -77,9 +77,11 @@ class Restore:
 async def verify_canaries(
     drill: DrillRun, restored: RemoteBucket, scope: Scope | None, *, restored_ms: int, disaster_ms: int
 ) -> None:
-    """Compares restored canaries with the recorded acknowledgments, and records the RPO.
+    """Checks the restored canaries, and records the RPO.
 
-    `scope` is None for another cluster's backup.
+    Canaries are numbered test objects that this cluster writes continuously. The restored ones are compared with this
+    cluster's record of when each was acknowledged. `scope` is the data that the backup covers, or None if another
+    cluster made the backup.
     """
     record = canaries.Canaries(drill.dr)
     drill.record_rpo(

@@ -1,4 +1,4 @@
-"""Chooses what a drill restores, and restores it into a scratch cluster as an operator would."""
+"""Chooses the backup that a drill restores, and restores it into a temporary (scratch) cluster."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ async def plan_restore_source(dr: DrContext, spec: DrillSpec) -> tuple[str, int]
 async def choose_restore_source(dr: DrContext, repo: str, spec: DrillSpec) -> Source:
     """Selects the state to restore, preferring a backup of the whole cluster.
 
-    Raises DwError, also if the control group lists a newer backup than the repository has.
+    Raises DwError if the repository cannot be read, or lacks the newest backup that this cluster has on record.
     """
     reader = Reader(await open_named_repo(dr, repo))
     if (stamp := parse_at(spec.at)) is not None:

@@ -1,4 +1,4 @@
-"""Runs a development cluster in a scratch directory, and accesses it as an operator and as a client."""
+"""Runs a drill's temporary cluster with `dwctl dev`, and accesses it as an operator and as an S3 client."""
 
 from __future__ import annotations
 

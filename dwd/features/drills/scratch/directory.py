@@ -4,7 +4,7 @@ The process that runs the drill owns the directory. A separate reaper process ki
 directory when the owner finishes or dies.
 
 Invariant: the reaper starts before any other process in the directory. The owner and the reaper both hold a lock on the
-directory. An unlocked directory has therefore lost both, and is abandoned.
+directory. If the directory is unlocked, both processes have therefore exited, and the directory is abandoned.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ DAEMON_BYTES = 256 * MIB
 KEPT_FREE_SHARE = 0.07
 """The fraction of the disk that a drill must leave free.
 
-It is larger than the default device reserve, below which nodes refuse writes.
+It is larger than the free space below which a node refuses writes by default, so a drill cannot block clients.
 """
 _CLIENT = "dwctl"
 """The CLI package, which is only started as a process and never imported here."""
@@ -53,7 +53,10 @@ class ScratchDirectory:
             os.write(self._pipe, b".")
 
     async def dwctl(self, *words: str, variables: Mapping[str, str] | None = None) -> Any:
-        """Runs dwctl and returns its JSON output. Without output, raises DwError with dwctl's error message."""
+        """Runs dwctl and returns its JSON output.
+
+        Raises DwError with dwctl's error message if dwctl prints no output, or fails with an error message.
+        """
         inherited = {name: value for name, value in os.environ.items() if not name.startswith(_OWN_VARIABLES)}
         own = {reaper.MARK: str(self.root), "XDG_CONFIG_HOME": str(self.root / "home")}
         with tempfile.TemporaryFile(dir=self.root) as out, tempfile.TemporaryFile(dir=self.root) as errors:

@@ -1,4 +1,4 @@
-"""Counts the requests that one node has seen since its last report to the control group leader.
+"""Counts the requests that one node has seen since its last report to the leader of the control Raft group.
 
 Invariants:
 * memory is bounded, whatever clients send;
@@ -50,7 +50,7 @@ _COMPRESSED_MAGIC = (
 )
 """The magic numbers that start compressed files.
 
-Compressed data looks as random as encrypted data, but an encrypted file no longer starts with its magic number.
+Compressed data looks as random as encrypted data. The magic number tells them apart, because encryption destroys it.
 """
 
 

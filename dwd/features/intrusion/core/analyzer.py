@@ -44,7 +44,7 @@ class Analyzer:
         self._of_subjects, self._of_detectors = Rates(OF_A_SUBJECT), Rates(OF_A_DETECTOR)
 
     def analyze(self, round_: Round, reports: Sequence[Report]) -> Work[None]:
-        """Analyzes the reports, and adds the results to the round."""
+        """Analyzes the reports, and adds the detections and lockouts to `round_`."""
         for step, _ in enumerate(self._analyze_in_steps(round_, reports), 1):
             if not step % STEPS_IN_A_PIECE:
                 yield
@@ -63,8 +63,8 @@ class Analyzer:
     def _analyze_in_steps(self, round_: Round, reports: Sequence[Report]) -> Work[None]:
         """Analyzes accepted requests first, then failed sign-ins.
 
-        If a caller mistyped a secret and then signed in, the network is therefore already known when the failure is
-        counted.
+        A successful sign-in makes its network a known network of the account, where failures do not cause a lockout by
+        default. This order therefore protects a caller who mistyped a secret and then signed in.
         """
         for report in reports:
             for use in report.uses:

@@ -77,7 +77,10 @@ class SignInDetectors:
             round_.report(Detector.BRUTE_FORCE, subject, text, address=caller.place, spared=spared)
 
     def _count_tried_key(self, round_: Round, detector: Detector, caller: Subject, key: Hashable) -> None:
-        """Counts a key that an address has tried. A blocked address no longer counts against its network."""
+        """Counts a key that an address has tried, both for the address and for its network.
+
+        Nothing is counted once the address is blocked, so that it does not get its whole network blocked too.
+        """
         address, network = host_and_network_of(caller.place)
         if round_.is_watched(detector, caller) and not round_.lockouts.find("", address, round_.now_ms):
             self._count_distinct(round_, detector, Subject(place=address), key, caller.place)

@@ -110,8 +110,9 @@ class Round:
     def _is_last_admin(self, subject: Subject) -> bool:
         """Returns whether locking out the subject would leave no administrator of its kind with an unlocked credential.
 
-        The kinds are users and tokens, which cannot replace each other. If the subject's key is itself being misused,
-        other administrators' lockouts at specific addresses are ignored. Anyone can cause those by failing to sign in.
+        The kinds are users and tokens, which cannot replace each other. If the subject is to be locked out everywhere,
+        another administrator counts as locked only if that lockout also applies everywhere. Lockouts at specific
+        addresses are ignored then, because anyone can cause them by failing to sign in.
         """
         own = self.directory.credential(subject.credential) if subject.credential else None
         if own is None or not own.admin_since_ms:

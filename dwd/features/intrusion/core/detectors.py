@@ -30,9 +30,10 @@ class Detector(StrEnum):
     RANSOMWARE = "ransomware"
     LISTING_SWEEP = "listing_sweep"
     SQL_INJECTION = "sql_injection"
-    """The detector for SQL injection, which has no row in TABLE.
+    """The detector for SQL injection, which has no entry in TABLE.
 
-    The node that runs a query takes the action from the setting sql.watch.answer. See `dwd.features.sql.service`.
+    The node that runs a query applies the action that the setting sql.watch.answer names. See
+    `dwd.features.sql.service`.
     """
 
 
@@ -54,9 +55,9 @@ class Action(StrEnum):
 
 @frozen
 class Row:
-    """Defines one detector. A detector without a limit reports every case.
+    """Defines one detector. A detector whose `limit` is 0 reports every occurrence.
 
-    `counts` is the text after a number, as in "6 failed sign-ins with one key".
+    `counts` describes what is counted, and is shown after a number, as in "6 failed sign-ins with one key".
     """
 
     counts: str

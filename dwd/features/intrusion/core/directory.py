@@ -31,7 +31,10 @@ class Network:
 
 @frozen
 class KnownNetworks:
-    """An account's known networks, stored in the control group. `since_ms` is its first request's time, or 0."""
+    """An account's known networks. `since_ms` is the time of the account's first request, or 0.
+
+    The control Raft group stores them.
+    """
 
     since_ms: int = 0
     networks: tuple[Network, ...] = ()
@@ -42,7 +45,7 @@ class KnownNetworks:
     def is_new(self, network: str, now_ms: int, *, learning_seconds: int) -> bool:
         """Returns whether the account first used the network within the last day.
 
-        A network that was first used during the account's learning period is never new.
+        A network is never new if it was first used within `learning_seconds` of the account's first request.
         """
         after_ms = max(self.since_ms + learning_seconds * 1000, now_ms - NEW_MS)
         return any(entry.network == network and entry.first_ms > after_ms for entry in self.networks)
@@ -66,7 +69,7 @@ class KnownNetworks:
 
 @frozen
 class Credential:
-    """An access key or a token that is in force."""
+    """An access key or a token that is enabled and not expired."""
 
     who: str
     created_ms: int
@@ -78,7 +81,7 @@ class Directory(Protocol):
     """Looks up accounts and buckets in this node's copy of the control group, without waiting."""
 
     def credential(self, claimed: str) -> Credential | None:
-        """Returns the access key or token with this ID, or None if it is not in force."""
+        """Returns the access key or token with this ID, or None if it is unknown, disabled or expired."""
         ...
 
     def admins(self) -> Sequence[Credential]:

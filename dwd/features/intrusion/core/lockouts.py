@@ -1,4 +1,4 @@
-"""Defines the lockouts and allow-list entries that the control group stores.
+"""Defines the lockouts and allow-list entries that the control Raft group stores.
 
 A lockout names a credential, a place (an address or network), or both:
 
@@ -33,7 +33,10 @@ REPEAT_MS = DAY_SECONDS * 1000
 
 @frozen
 class Subject:
-    """The target of a detection or lockout. `place` is an address or network. No fields means the whole cluster."""
+    """The target of a detection or lockout. `place` is an address or network.
+
+    A subject whose fields are all empty stands for the whole cluster.
+    """
 
     who: str = ""
     """The account, as the APIs name it: "user/NAME", "token/ID" or "operator/NAME"."""
@@ -110,7 +113,10 @@ class Lockouts:
         return lockout if lockout is not None and now_ms < lockout.until_ms else None
 
     def impose(self, subject: Subject, answer: Action, detector: Detector, seconds: int, now_ms: int) -> Lockout | None:
-        """Adds and returns a lockout, or returns None at the limit. A repeat lasts twice as long as the last one."""
+        """Adds and returns a lockout, or returns None if too many lockouts are active.
+
+        A repeated lockout of the same subject lasts twice as long as the previous one, up to LOCKOUT_SECONDS_MAX.
+        """
         last = self._by_name.get(subject.name)
         if last is None and not self._make_room(subject, now_ms):
             return None

@@ -1,5 +1,6 @@
-"""Counts events in sliding time windows, separately for many subjects such as keys or addresses. Memory is bounded, and
-is measured in cells. A cell is one stored count or timestamp.
+"""Counts events in sliding time windows, separately for many subjects such as keys or addresses.
+
+Memory is bounded, and is measured in cells. A cell is one stored count or timestamp.
 
 Invariant: a window holds at most CELLS_MAX cells. Beyond that it evicts the least recently seen subjects.
 """

@@ -1,4 +1,4 @@
-"""Sends a node's intrusion detection calls to the control group leader."""
+"""Sends a node's intrusion detection reports and queries to the leader of the control Raft group."""
 
 from __future__ import annotations
 

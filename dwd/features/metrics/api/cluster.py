@@ -1,4 +1,4 @@
-"""Sends a query to each node as a message, and merges their partial answers."""
+"""Sends a metrics query to every node, and merges the results that each computes from its own history."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ from dwd.runtime.turns import run_in_steps
 
 SPAN_SECONDS = 8.0
 PROBE_SECONDS = 0.5
-"""The timeout for probing a node that failed last time, before it is sent the real query."""
+"""The timeout of an empty request that tests a node which failed last time, before it gets the real query."""
 QUERIES_CACHED = 256
 """The size of the query caches. Alert rules repeat the same queries every few seconds."""
 REQUESTS_CACHED, REQUEST_BYTES_MAX = 16, 32 * KIB
