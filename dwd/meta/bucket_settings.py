@@ -1,8 +1,8 @@
-"""Changes a bucket's settings in the control group, and then notifies the bucket's shards.
+"""Changes a bucket's settings in the control Raft group, and then notifies the shards that hold the bucket's keys.
 
-Each change raises the bucket's epoch, a counter that writes carry to show which settings they used. Once the shards
-know the new epoch, they reject writes that are based on the old settings. A change is safe to retry. If the control
-group already has it, the shards are notified again.
+Each change increments the bucket's epoch, a counter that writes carry to show which settings they used. Once the shards
+know the new epoch, they reject writes that are based on the old settings. A change is safe to retry: if the control
+group has already applied it, the shards are still notified again.
 """
 
 from __future__ import annotations

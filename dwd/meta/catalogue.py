@@ -29,7 +29,8 @@ class BlockCatalogue(Protocol):
     def position(self, group: GroupId) -> LogIndex:
         """Returns the shard's locally applied log index.
 
-        While the index stays the same, the result of a page query can change only because time passes.
+        While the index stays the same, the shard's rows do not change. Only a query that depends on the time can then
+        return a different result.
         """
         ...
 
@@ -48,7 +49,10 @@ class BlockCatalogue(Protocol):
     async def block_page(
         self, group: GroupId, *, first: int, last: int, after: BlockId, limit: int, deadline: float
     ) -> BlockPageAnswer:
-        """Reads a page of the blocks whose 16 placement bits are between `first` and `last`, inclusive."""
+        """Reads a page of the blocks whose placement bits are between `first` and `last`, inclusive.
+
+        The placement bits are the 16 bits of a block's ID that determine which devices store it.
+        """
         ...
 
     async def find(self, group: GroupId, blocks: tuple[BlockId, ...], *, deadline: float) -> BlockPageAnswer:
@@ -67,7 +71,7 @@ class BlockCatalogue(Protocol):
     async def update_blocks(self, group: GroupId, updates: tuple[UpdateBlock, ...], *, deadline: float) -> int:
         """Applies updates in order until one is rejected, and returns how many succeeded.
 
-        Returns 0 if the shard's active version does not support batched updates.
+        Returns 0 if the shard has not been upgraded to a version that supports batched updates.
         """
         ...
 
@@ -78,7 +82,10 @@ class BlockCatalogue(Protocol):
     async def advance(
         self, group: GroupId, blocks: tuple[StoredBlock, ...], epoch: LayoutEpoch, *, deadline: float
     ) -> int:
-        """Moves the blocks whose rows are unchanged to the layout `epoch`, and returns how many it moved."""
+        """Records that the blocks now follow the layout (placement table) of `epoch`. Returns how many rows it updated.
+
+        A block is skipped if its row has changed since the caller read it.
+        """
         ...
 
     async def counts(self, group: GroupId, *, deadline: float) -> ShardCounts:

@@ -1,5 +1,8 @@
 """Implements the node's metadata client, which routes commands and queries to the right Raft group.
 
+The control group holds cluster-wide state, each shard holds a range of object keys, and one more group holds the audit
+log. A group's active version is the version of the schema and commands that all its replicas use.
+
 Each `deadline` is an absolute time, in the seconds that the client's `Clock.monotonic` returns.
 """
 
@@ -114,7 +117,10 @@ class MetaClient:
         return self._freshness
 
     async def control(self, command: ControlCommand, *, deadline: float, fence: Fence | None = None) -> Receipt:
-        """Proposes a command to the control group. With `fence`, the command fails if that job lease is outdated."""
+        """Proposes a command to the control group.
+
+        `fence` is the fencing token of a background job. The command fails if that job's lease has been superseded.
+        """
         if fence is None and not isinstance(command, RecordEvent):  # a job's similar events would count as one
             fence = current_fence()
         return await self._proposer.propose(CONTROL_GROUP, command, deadline=deadline, fence=fence)
@@ -144,15 +150,18 @@ class MetaClient:
                 await self._router.wait_until_replaced(GroupId(int(error.fields["group"])), deadline=deadline)
 
     following = retry_on_wrong_shard
-    """An alias of `retry_on_wrong_shard` for the protocols `JobMeta` and `FollowingSteps`.
+    """An alias of `retry_on_wrong_shard`, under the name that the protocols `JobMeta` and `FollowingSteps` require.
 
-    Other programs may implement those protocols.
+    The protocols keep this name because other programs may implement them.
     """
 
     async def shard(
         self, group: GroupId, command: ShardCommand, *, deadline: float, fence: Fence | None = None
     ) -> Receipt:
-        """Proposes a command to a shard. With `fence`, the shard rejects it if that job lease is outdated."""
+        """Proposes a command to a shard.
+
+        `fence` is the fencing token of a background job. The command fails if that job's lease has been superseded.
+        """
         return await self._proposer.propose(group, command, deadline=deadline, fence=fence or current_fence())
 
     async def trail(self, command: TrailCommand, *, deadline: float) -> Receipt:
@@ -257,10 +266,10 @@ class MetaClient:
         )
 
     async def delete_bucket(self, name: str, *, deadline: float, begun_under: int = 0) -> None:
-        """Blocks writes to the bucket's shards, verifies that it is empty, and removes it.
+        """Blocks writes to the bucket on its shards, verifies that the bucket is empty, and removes it.
 
-        Raises NotFound or Conflict objects.bucket_not_empty. `begun_under` resumes the deletion begun in that epoch,
-        and raises Conflict if it cannot.
+        Raises NotFound or Conflict objects.bucket_not_empty. To resume an interrupted deletion, pass the bucket epoch
+        (settings counter) of that deletion as `begun_under`. Conflict is raised if the deletion cannot be resumed.
         """
         delete = partial(deletion.delete_bucket, checks=self.deletion_checks, finalizers=self.deletion_finalizers)
         notifies = NOTIFICATION in self._view.documents(name)
@@ -279,7 +288,10 @@ class MetaClient:
     async def set_bucket_document(
         self, name: str, kind: str, document: bytes, *, fenced: bool, replaces: bytes | None = None, deadline: float
     ) -> None:
-        """Stores a bucket configuration document. If `fenced`, waits for every shard. Raises NotFound or Busy."""
+        """Stores one of a bucket's configuration documents, such as its notification rules. Raises NotFound or Busy.
+
+        If `fenced` is set, waits until every shard rejects writes that are based on the old configuration.
+        """
         command = SetBucketDocument(bucket=name, kind=kind, document=document, fenced=fenced, replaces=replaces)
         await bucket_settings.apply_settings_change(self, command, tell=fenced, deadline=deadline)
         if kind == NOTIFICATION:
@@ -327,7 +339,10 @@ class MetaClient:
         return self._host.applied(group)
 
     async def counts(self, group: GroupId, *, deadline: float) -> ShardCounts:
-        """Returns a shard's counts. They are cached as long as this node leads the shard and the shard is unchanged."""
+        """Returns a shard's totals, such as its numbers of objects and bytes.
+
+        The result is cached as long as this node leads the shard and the shard is unchanged.
+        """
         position = self.position(group) if self.leads(group) else ZERO_INDEX
         cached = self._counts.get(group)
         if cached is not None and cached[0] == position and position:

@@ -1,4 +1,6 @@
-"""Rules about known vulnerabilities in what the nodes run. Nodes with the same software share one alert."""
+"""Defines the alert rules for known vulnerabilities in the nodes' software. Nodes with the same software share one
+alert.
+"""
 
 from dwd.features.alerting.core.conditions.limits import Is, Threshold
 from dwd.features.alerting.core.rule import Rule, Severity

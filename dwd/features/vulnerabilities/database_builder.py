@@ -1,4 +1,7 @@
-"""Builds and signs an offline database from OSV's dump and from NVD."""
+"""Builds and signs the database of vulnerability advisories that offline scans use.
+
+Its sources are a dump of OSV (Open Source Vulnerabilities) and the National Vulnerability Database (NVD).
+"""
 
 from __future__ import annotations
 

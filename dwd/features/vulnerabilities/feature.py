@@ -1,4 +1,4 @@
-"""Lists what each node runs, and scans it for known vulnerabilities."""
+"""Declares the feature that lists each node's software components and scans them for known vulnerabilities."""
 
 from dwd.api.plugins.access import READ_OR_NODE
 from dwd.api.plugins.feature import Feature, Service

@@ -1,4 +1,4 @@
-"""Loads the input files and the advisories of a scan, for both the nodes and dwctl."""
+"""Loads the input files and the security advisories for a vulnerability scan. Both the nodes and dwctl use it."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ TEXT_BYTES_MAX = 16 * MIB
 
 @frozen
 class Offline:
-    """A database, and the public key that it must be signed with, in hex."""
+    """An advisory database file, and the public key (in hex) that verifies its signature."""
 
     path: Path
     public_key: str
@@ -30,7 +30,10 @@ class Offline:
 
 
 async def load_advisories(source: Offline | Online, components: Sequence[Component], now_unix_ms: int) -> AdvisorySet:
-    """Loads advisories. A faulty source marks them as incomplete. Raises InvalidArgument for a malformed key."""
+    """Loads the advisories for the components. If the source fails, the result is marked as incomplete.
+
+    Raises InvalidArgument for a malformed public key.
+    """
     if isinstance(source, Online):
         return await ask(source, components)
     return await asyncio.to_thread(_consult, source, components, now_unix_ms)

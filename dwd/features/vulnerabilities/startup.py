@@ -1,4 +1,7 @@
-"""Declares the gauges on every node, and loads the scanner only where dwd.toml names a source of advisories."""
+"""Starts the vulnerability scanner on nodes whose dwd.toml names a source of advisories.
+
+Importing this module declares the scan gauges, so that every node has them.
+"""
 
 from __future__ import annotations
 

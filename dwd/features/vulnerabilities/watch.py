@@ -119,9 +119,10 @@ class ScanWatch:
         return Progress.IDLE
 
     async def _record_events(self) -> None:
-        """Records the pending events.
+        """Writes the pending events to the cluster's event log.
 
-        A node that has just started does not know the active version yet. It is refused, and retries on the next run.
+        A node that has just started does not yet know which version the cluster runs at, so its write is refused as too
+        early. The events then stay pending until the next run.
         """
         try:
             while self._pending_events:

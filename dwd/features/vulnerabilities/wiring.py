@@ -1,4 +1,4 @@
-"""Builds this node's inventory of components, and the worker that scans it."""
+"""Builds this node's inventory of software components, and the worker that scans it for vulnerabilities."""
 
 from __future__ import annotations
 

@@ -44,11 +44,11 @@ def install(
     libraries: Path | None = None,
     report: Callable[[str], None] = lambda _: None,
 ) -> InstallResult:
-    """Installs an artifact. `libraries` is an environment that provides any dependencies that the artifact lacks.
+    """Installs the artifact at `path`. `libraries` is an environment that provides any dependencies that the artifact
+    lacks.
 
-    `report` gets a line before each slow step.
-    Raises AlreadyExists for another build of the release, and as `Artefact.open` and `ReleaseDirectory.lock_for_change`
-    do.
+    `report` is called with a progress message before each slow step. Raises AlreadyExists if another build of the same
+    release is installed. Also raises whatever `Artefact.open` and `ReleaseDirectory.lock_for_change` raise.
     """
     lent = libraries and environment.find_site_packages(libraries)
     with release_dir.lock_for_change(), Artefact.open(path, release_dir.read_trusted_keys()) as artefact:
@@ -96,10 +96,10 @@ def adopt(release_dir: ReleaseDirectory, root: Path) -> InstallResult:
 
 
 def _prepare_build_directory(root: Path, origin: Origin) -> None:
-    """Prepares the build directory.
+    """Prepares the build directory, and keeps the files of an interrupted installation if they can be reused.
 
-    Earlier work is reused only if it was for the same wheels. It must also date from after the last boot, because it
-    was never synced to disk.
+    They are reused only if that installation had the same `origin` and the machine has not rebooted since. The files
+    were never synced to disk, so a reboot may have damaged them.
     """
     begun, described = root / PROGRESS / BOOT_ID.read_text().strip(), to_json(origin)
     if portable.exists(begun) and (root / ORIGIN).read_bytes() == described:

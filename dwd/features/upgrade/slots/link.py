@@ -38,10 +38,10 @@ class ActiveLink:
         self.release_dir = release_dir
 
     def read(self) -> ActivationRecord | None:
-        """Returns the activation record, or None before the first activation. If the record is damaged, the linked
-        release counts as stable (`SETTLED`).
+        """Returns the activation record, or None before the first activation.
 
-        Raises Corrupt for a link that names no release, PermissionDenied, StorageFailed.
+        If the record is missing or damaged, returns a default record that treats the linked release as stable
+        (`SETTLED`). Raises Corrupt if the link does not name a release. Also raises PermissionDenied and StorageFailed.
         """
         try:
             release = str(Release.parse(self._link.readlink().name))

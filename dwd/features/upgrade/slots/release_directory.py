@@ -38,7 +38,9 @@ _PUBLIC_KEY = re.compile(rb"[0-9a-f]{64}")
 
 @frozen
 class Origin:
-    """Where an installed slot came from. An adopted slot, or one from a system package, has no origin."""
+    """Where an installed slot came from. A link to an existing environment, or a slot from a system package, has no
+    origin.
+    """
 
     manifest: Manifest
     signer: str
@@ -128,7 +130,10 @@ class ReleaseDirectory:
         return True
 
     def remove(self, release: Release) -> None:
-        """Removes a slot, or only the link to an adopted one. Raises NotFound, SafetyRefused while it is in use."""
+        """Removes a release's slot. If the slot is a link to an existing environment, only the link is removed.
+
+        Raises NotFound, or SafetyRefused while the slot is in use.
+        """
         with self.lock_for_change(), ExitStack() as held:
             slot = self.require_slot(release)
             self._require_no_borrower(slot)
@@ -201,10 +206,12 @@ def hold_flock(path: Path, how: int) -> Iterator[None]:
 
 @contextmanager
 def in_use(environment: Path) -> Iterator[None]:
-    """Holds a shared lock on an environment, so that it cannot be removed during the block. Raises OSError.
+    """Holds a shared lock on a virtual environment, so that it cannot be removed during the `with` block. Raises
+    OSError.
 
-    Any local user can take a conflicting lock, which must not keep a daemon from starting. The block then runs without
-    its own lock. This is safe, because that user's lock also prevents removal.
+    Any local user can take an exclusive lock on the environment, and that must not keep a daemon from starting. So if
+    the lock is unavailable, the block runs without it. The other user's lock prevents removal for as long as it is
+    held.
     """
     with ExitStack() as held:
         with suppress(BlockingIOError):

@@ -225,8 +225,10 @@ class Supervisor:
         self._daemon = None
 
     def _save_activation(self, activation: ActivationRecord) -> None:
-        """Applies and stores the record. A write failure is only logged, because a full disk may be causing the
-        crashes.
+        """Applies the activation record in memory, and writes it to disk.
+
+        A write failure is only logged. A full disk may be the reason that the daemon crashes, and must not stop the
+        supervisor too.
         """
         if activation == self._activation:
             return

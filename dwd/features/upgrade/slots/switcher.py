@@ -1,4 +1,4 @@
-"""Changes the binaries of nodes by asking their supervisors."""
+"""Switches nodes to another release by calling each node's supervisor, the process that starts and stops its daemon."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Asks all nodes what they run and what their own scans found."""
+"""Implements the admin API that collects each node's software components and vulnerability scan results."""

@@ -1,4 +1,7 @@
-"""Collects the components and scan results of all nodes. An unreachable node is reported as unknown."""
+"""Collects the software components and vulnerability scan results of all nodes.
+
+The scan result of an unreachable node is reported as unknown.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +31,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1.advisories_pb2_grpc import AdvisoriesAsyncStub
 
 ASK_SECONDS = 15.0
-"""The timeout for all nodes together. Each node lists its packages on the first request."""
+"""The timeout for querying all nodes. It includes the time that they need to list their packages at first."""
 NODES_AT_ONCE = 64
 
 

@@ -1,4 +1,4 @@
-"""Turns components, findings and scans into messages and back."""
+"""Converts software components, vulnerability findings and scan results to protobuf messages and back."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Implements the admin service "Advisories"."""
+"""Implements the admin service "Advisories", which reports the nodes' software components and vulnerability scans."""
 
 from __future__ import annotations
 

@@ -33,7 +33,9 @@ KEPT_BYTES_MAX = 16 * MIB
 @frozen
 class Head:
     as_of_unix_ms: int
-    """The time of the last change in the source dump. Signing an old dump again does not advance it."""
+    """The time of the last change in the OSV dump that the database was built from. A rebuild from the same dump keeps
+    it.
+    """
     products: tuple[str, ...]
     """The native libraries that NVD was asked about."""
     count: int

@@ -1,4 +1,4 @@
-"""Parses the file of findings that are temporarily ignored.
+"""Parses the TOML file that lists the vulnerability findings to ignore temporarily.
 
 [[ignore]]
 id = "CVE-2026-1234"          # or any of its aliases

@@ -1,6 +1,7 @@
-"""Matches components against advisories, and decides the outcome of the scan.
+"""Matches software components against vulnerability advisories, and decides the outcome of the scan.
 
-A scan is incomplete if advisories may be missing, for example because a source failed. Its `doubts` give the reasons.
+A scan is incomplete if advisories may be missing, for example because a source failed. `Scan.doubts` gives the reasons.
+
 Invariants:
 * An incomplete scan never has the outcome CLEAN or TOLERATED.
 * An incomplete scan keeps the earlier findings of components that are still installed. Otherwise a failed source would

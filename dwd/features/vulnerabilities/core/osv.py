@@ -1,4 +1,6 @@
-"""Reads the records of OSV, which also holds the advisories of GitHub and of the PyPA.
+"""Parses advisories from OSV, the Open Source Vulnerabilities database.
+
+OSV also holds the advisories of GitHub and of the Python Packaging Authority.
 
 Source: the OSV schema, version 1.
 """

@@ -1,4 +1,8 @@
-"""Lists the known native libraries, and recognizes their CVEs with or without a CPE."""
+"""Lists the native libraries that the vulnerability scan knows, and the names that identify each one in a CVE record.
+
+The National Vulnerability Database (NVD) tags many CVEs with a product identifier (CPE). The other CVEs are recognized
+by keywords, or by the organization that published them.
+"""
 
 from __future__ import annotations
 

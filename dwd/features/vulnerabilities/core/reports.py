@@ -1,4 +1,4 @@
-"""Renders a scan as a summary sentence, as HTML or as SARIF.
+"""Renders the result of a vulnerability scan as a summary sentence, as HTML or as SARIF.
 
 Source: OASIS, "Static Analysis Results Interchange Format" 2.1.0.
 """
@@ -84,9 +84,10 @@ def render_scan_html(scan: Scan) -> bytes:
 
 
 def render_sarif(scan: Scan) -> bytes:
-    """Renders the scan as SARIF. An incomplete scan is marked as failed, so that no consumer closes its alerts.
+    """Renders the scan as SARIF.
 
-    Ignored findings are left out of the results, because GitHub opens alerts even for suppressed ones.
+    An incomplete scan is marked as failed, so that tools do not close existing alerts that are missing from the
+    results. Ignored findings are left out of the results, because GitHub opens alerts even for suppressed findings.
     """
     rules = list({finding.id: _build_rule(finding) for finding in scan.findings}.values())
     doubts = [{"level": "error", "message": {"text": reason}} for reason in scan.doubts]

@@ -18,7 +18,10 @@ from dwd.features.vulnerabilities.core.values import Component
 
 
 def sbom(components: Sequence[Component], *, now_unix_ms: int, gaps: Iterable[str] = ()) -> bytes:
-    """Renders the SBOM. `gaps` lists what is missing. Components that nothing requires become dependencies of dwd."""
+    """Renders the bill of materials as JSON. `gaps` describes what is missing from `components`.
+
+    A component that no other component requires is listed as a direct dependency of dwd.
+    """
     described = {component: _convert_component(component) for component in components}
     root = cyclone.Component(name="dwd", version=VERSION, type=cyclone.ComponentType.APPLICATION, bom_ref="dwd")
     bom = Bom(components=described.values())

@@ -24,7 +24,7 @@ VERSIONS_UNKNOWN = "Affected versions unknown: "
 class ScanOutcome(StrEnum):
     CLEAN = "clean"
     TOLERATED = "tolerated"
-    """Every finding is ignored, or below the threshold."""
+    """There are findings, but each is ignored or less severe than the scan's `fail_on` threshold."""
     UNKNOWN = "unknown"
     VULNERABLE = "vulnerable"
 
@@ -85,7 +85,7 @@ class Advisory:
     rating: Rating | None = None
     spans: tuple[VersionRange, ...] = ()
     versions: tuple[str, ...] = ()
-    """Affected versions outside the spans."""
+    """Individual affected versions that lie outside the ranges in `spans`."""
 
 
 @frozen

@@ -23,7 +23,7 @@ def normalize_version(text: str) -> str:
 
 
 def parse_comparable_version(text: str, subject: str) -> Version | None:
-    """Parses a version, or returns None if it is invalid. For native libraries, "1.1.1a" follows "1.1.1"."""
+    """Parses a version, or returns None if it is invalid. For native libraries, "1.1.1a" sorts after "1.1.1"."""
     if subject.startswith(CPE) and (match := _LETTERED.fullmatch(text)):
         text = f"{match[1]}.post{sum(ord(letter) - ord('a') + 1 for letter in match[2])}"
     try:

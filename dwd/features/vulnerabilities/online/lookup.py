@@ -1,4 +1,7 @@
-"""Queries all online sources. A failure marks the scan as incomplete, and the other sources are still queried."""
+"""Fetches vulnerability advisories from all online sources: OSV, NVD and the Python package index.
+
+If one source fails, the scan is marked as incomplete, and the other sources are still queried.
+"""
 
 from __future__ import annotations
 
@@ -56,7 +59,7 @@ async def ask(online: Online, components: Sequence[Component]) -> AdvisorySet:
 
 
 def _is_pin(package: Component) -> bool:
-    """Returns whether the package is a plain pin, which pip cannot mistake for an option."""
+    """Returns whether the package's name and version are valid, so that pip cannot mistake them for an option."""
     with suppress(InvalidName):
         return bool(
             canonicalize_name(package.name, validate=True)

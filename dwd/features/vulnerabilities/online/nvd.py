@@ -1,4 +1,7 @@
-"""Asks NVD about native libraries, and for the scores that OSV lacks."""
+"""Queries the National Vulnerability Database (NVD) for the vulnerabilities of native libraries.
+
+It also fetches the severity scores of advisories that the OSV database has not rated.
+"""
 
 from __future__ import annotations
 

@@ -86,7 +86,8 @@ async def run_pip_audit(program: Path, packages: Sequence[Component], osv_url: s
 async def find_yanked_releases(program: Path, packages: Sequence[Component]) -> list[Advisory]:
     """Returns an advisory for each release that was yanked from pip's configured index.
 
-    Raises Corrupt, and Unavailable, including for a deleted release.
+    Raises Corrupt if pip's report is invalid. Raises Unavailable if pip fails, as it does when a release was deleted
+    from the index.
     """
     advisories = []
     options = ("--dry-run", "--no-deps", "--ignore-installed", "--only-binary", ":all:", "--report", "-", "--quiet")

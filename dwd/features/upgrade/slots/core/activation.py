@@ -37,7 +37,7 @@ class ActivationStatus(StrEnum):
 class ActivationRecord:
     release: str
     previous: str = ""
-    """The release that was active before. It is empty for the first."""
+    """The release that was active before this one. It is empty after the node's first activation."""
     standing: ActivationStatus = ActivationStatus.SETTLED
     was_ready: bool = False
     strikes: int = 0

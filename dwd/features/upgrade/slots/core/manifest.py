@@ -48,9 +48,10 @@ def message_to_sign(encoded: bytes) -> bytes:
 
 
 def verify_manifest(encoded: bytes, signature: bytes, trusted: Mapping[str, bytes]) -> tuple[Manifest, str]:
-    """Returns the manifest and the name of the key that signed it.
+    """Verifies the signature, and returns the parsed manifest and the name of the key that signed it.
 
-    Raises PermissionDenied (no trusted key did), VersionRefused (a later format), Corrupt, InvalidArgument.
+    Raises PermissionDenied if no trusted key signed it, and VersionRefused if its format is not supported. Raises
+    Corrupt or InvalidArgument if its content is invalid.
     """
     message = message_to_sign(encoded)
     signer = next((name for name, key in trusted.items() if is_valid_signature(key, signature, message)), None)

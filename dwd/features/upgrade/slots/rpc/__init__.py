@@ -1,1 +1,1 @@
-"""Implements the client and server of the supervisor's gRPC service."""
+"""Implements the gRPC client and server of the supervisor, the process that runs a node's daemon."""

@@ -1,4 +1,7 @@
-"""Calls one node's supervisor. Each call opens a new connection, because calls are rare and idle ones cost pings."""
+"""Calls one node's supervisor, the process that starts and stops the node's daemon.
+
+Each call opens a new connection, because calls are rare and an idle connection would need keepalive pings.
+"""
 
 from __future__ import annotations
 
@@ -57,8 +60,9 @@ class SupervisorClient:
     async def switch(self, release: Release, confirm: Confirm = confirm_always) -> None:
         """Requests a switch to the release. The request may have arrived even if this raises Unavailable.
 
-        The request's expiry is based on the supervisor's clock, so clock skew does not matter. A supervisor of release
-        1.1 ignores the expiry. So the gRPC call has the same deadline, and is not sent once that has passed.
+        The request carries an expiry time, computed from the supervisor's own clock so that clock skew does not matter.
+        A supervisor of release 1.1 ignores that field. The gRPC call therefore has a matching deadline, and is not sent
+        after the deadline.
         """
         expires_ms = (await self._request_status()).now_unix_ms + int(SWITCH_VALID_SECONDS * 1000)
         request, loop = pb.SwitchRequest(release=str(release), expires_unix_ms=expires_ms), asyncio.get_running_loop()

@@ -1,4 +1,4 @@
-"""Implements the supervisor's gRPC service."""
+"""Implements the gRPC service of the supervisor, the process that runs a node's daemon and switches its release."""
 
 from __future__ import annotations
 
