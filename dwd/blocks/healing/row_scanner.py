@@ -1,6 +1,7 @@
 """Scans one page of a shard's block metadata rows, counts the blocks by health, and queues their repairs.
 
-If a block's fragments already match the newest layout, the scan just updates the layout epoch (version) in its row.
+Each row names a layout: the version (epoch) of the placement table under which the block is stored. If a block's
+fragments already match the newest layout, the scan just updates the epoch in its row.
 """
 
 from __future__ import annotations
@@ -38,11 +39,11 @@ from dwd.meta.core.shard.rows import OwnedBlock
 
 PAGE_SECONDS = 10.0
 REST_SHARE = 10.0
-"""The pause after a pass, as a multiple of the time that it took."""
+"""The pause after a scan of a shard, as a multiple of the time that the scan took."""
 NO_SPACE_DEFERRED_MAX = 1_000
 """The limit on repairs that are deferred for lack of space.
 
-At the limit, the scan stops queuing blocks that need only a conversion.
+At the limit, the scan stops queuing blocks that need only a conversion to another redundancy scheme.
 """
 LAST_PLACEMENT = 0xFFFF
 UNREADABLE = -1
@@ -53,7 +54,11 @@ _log = structlog.get_logger("dwd.blocks")
 
 @dataclass(slots=True, kw_only=True)
 class Walk:
-    """The state of one scan of a shard. It covers all rows if `full` is true, or else the rows marked for repair."""
+    """The state of one scan (pass) of a shard.
+
+    It covers all rows if `full` is true. Otherwise it covers only the rows that are marked for repair, which are those
+    that show a problem such as a missing fragment.
+    """
 
     group: GroupId
     world: ClusterState
@@ -135,9 +140,10 @@ class RowScanner:
         )
 
     def include_conversion(self, owned: OwnedBlock, needs: BlockNeeds, walk: Walk) -> BlockNeeds:
-        """Returns `needs` plus the conversion that the `auto` profile calls for, if that conversion is possible now.
+        """Returns `needs` plus the block's conversion to another scheme, if one is due and is possible now.
 
-        A required conversion is also recorded in `walk.to_convert`.
+        Conversions apply to buckets with the `auto` profile, which adapts redundancy to the cluster's devices. A
+        required conversion is also recorded in `walk.to_convert`.
         """
         conversion = None if self.profiles is None else self.profiles.plan_conversion(owned)
         if conversion is None:
@@ -194,7 +200,8 @@ class RowScanner:
     def _find_degraded_since(self, row: StoredBlock, walk: Walk, needs: BlockNeeds) -> int:
         """Returns when the block became degraded, in Unix milliseconds.
 
-        The result is no later than the most recent time that one of the block's down devices went down.
+        If some of its devices are down, this is when the last of them went down, and otherwise it is now. If the
+        previous scan found the block one failure from unreadable at an earlier time, that time is used.
         """
         now = self.clock.unix_ms()
         views = map(self.topology.devices().get, locate_fragments(self.topology, row).values())

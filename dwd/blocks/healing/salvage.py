@@ -5,8 +5,9 @@ A disk that comes back after an outage has such fragments, if they were marked m
 Invariant: a block's metadata row changes only if the block was unreadable. The whole block must first be read and
 verified from the new locations.
 
-Ordinary repair never reuses an unlisted copy, because the orphan sweep may be about to delete it. Salvage is the only
-exception. If the sweep does delete the copy, the block is unreadable again, which is no worse than before.
+Ordinary repair never reuses an unlisted copy, because the periodic sweep for unreferenced fragments may be about to
+delete it. This module is the only exception. If the sweep does delete the copy, the block is unreadable again, which is
+no worse than before.
 """
 
 from __future__ import annotations

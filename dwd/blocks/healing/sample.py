@@ -39,11 +39,11 @@ from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.worker import Progress
 
 SAMPLES_A_PASS = 1_000
-"""The number of blocks sampled per shard, spread over the period."""
+"""The number of blocks sampled per metadata shard, spread over one scrub period."""
 PLACEMENTS = 1 << 16
 BLOCK_SECONDS = 60.0
 SAMPLE_FACTOR = 2
-"""The memory needed to verify a block, as a multiple of the usual estimate for that block.
+"""The memory needed to verify a block, as a multiple of what `estimate_block_memory` returns.
 
 Verification holds two sets of fragments: the fetched ones and the re-encoded ones.
 """
@@ -107,9 +107,9 @@ class SampleWorker:
         return Progress.IDLE
 
     async def _pick_random_block(self, group: GroupId) -> OwnedBlock | None:
-        """Picks a random point in the placement hash space, and returns the first block at or after that point.
+        """Picks a random point in the placement hash space, and returns the next block from there, wrapping around.
 
-        Returns None if there is no such block, or if it is in a remote tier.
+        Returns None if the shard has no blocks, or if the chosen block is in a remote tier (another S3 server).
         """
         for first in (self._rng.below(PLACEMENTS), 0):
             page = await self._catalogue.block_page(
@@ -132,7 +132,7 @@ class SampleWorker:
     async def verify_block(self, owned: OwnedBlock) -> bool:
         """Verifies the block, reports bad fragments, and returns whether it passed.
 
-        Raises Unavailable if the layout is unknown.
+        Raises Unavailable if this node lacks the placement table (layout) that the block uses.
         """
         row, scheme = owned.stored, parse_scheme(owned.stored.profile)
         sample = _Sample()

@@ -1,4 +1,4 @@
-"""Exports healing metrics for the shards that this node leads."""
+"""Exports the metrics of block repair (healing) for the metadata shards that this node leads."""
 
 from __future__ import annotations
 

@@ -10,7 +10,7 @@ problem, such as a missing fragment. There are four kinds of scan (pass):
 * presence: reads all rows, and asks the devices whether they have the fragments. It runs daily, and after a device
   returns. A small shard does this check as part of its count.
 
-Every change of the control group's state wakes the worker.
+Every change of the cluster-wide state in the control Raft group wakes the worker.
 """
 
 from __future__ import annotations
@@ -42,11 +42,14 @@ from dwd.runtime.worker import Progress
 
 PAGE = 512
 SMALL_SHARD_ROWS = 2 * PAGE
-"""The row count up to which a shard's scan takes at most two pages, so that its progress is not saved."""
+"""The row count up to which a shard counts as small. Its scan takes at most two pages, so no progress is saved."""
 REFRESH_SECONDS = 60.0
 """The longest pause before a shard's blocks are counted again, once the repairs from the last count are done."""
 QUEUE_LOW = QUEUE_MAX // 4
-"""The queue length at which a refill scan pauses. Only repairs at least as urgent as those being added count."""
+"""The queue length at which a refill scan pauses.
+
+This length includes only the queued repairs that are at least as urgent as those that the scan adds.
+"""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -68,8 +71,9 @@ class _Shard:
 class Survival:
     """The number of failures that one bucket's blocks in one shard tolerate.
 
-    `rows_tell` means that all their devices are up, so the shard's counters are exact. Otherwise `counts` maps
-    tolerated device failures to block counts, as of `age_seconds` ago. It is None until the blocks have been counted.
+    If `rows_tell` is true, all devices of these blocks are up. The caller can then compute the tolerance from the
+    shard's own block counters. Otherwise `counts` maps each number of tolerated device failures to a number of blocks,
+    as of `age_seconds` ago. `counts` is None until the blocks have been counted.
     """
 
     group: GroupId
@@ -269,7 +273,8 @@ class Walker:
     async def _needs_full_pass(self, shard: _Shard, world: ClusterState) -> bool:
         """Returns whether rows that are not marked for repair may need work.
 
-        Devices that left the layout affect only the rows of older layouts.
+        They may if a device of the current layout (placement table) is down, if blocks await conversion, or if blocks
+        still use an older layout. The last case also covers devices that have left the layout.
         """
         if world.down and any(placed.device in world.down for placed in self._topology.layout().devices):
             return True
@@ -363,7 +368,7 @@ class Walker:
         )
 
     def _retain_shards(self, groups: Sequence[GroupId]) -> None:
-        """Forgets the shards that are now led elsewhere, because this node misses their changes."""
+        """Drops the state of all shards except `groups`. Other nodes lead them now, so that state would go stale."""
         self._shards = {group: self._shards.get(group) or _Shard(group=group) for group in groups}
         self._presence.keep(groups)
         self._presence_passes.retain_groups(groups)

@@ -25,7 +25,7 @@ from dwd.meta.core.shard.queries import BlocksAnswer, GetBlocks
 from dwd.meta.core.shard.rows import PlacedBlock
 
 LOAD_AFTER_SECONDS = 5.0
-"""The delay before prefetching, so that short reads such as video seeks prefetch nothing."""
+"""The delay before the block list is loaded, so that short reads such as video seeks never load it."""
 PAGE_SECONDS = 30.0
 RETRY_SECONDS = 1.0
 ESTIMATED_ROW_BYTES = 64
@@ -79,7 +79,10 @@ class BlockList:
         return bool(self._pages) and self._pages[-1].end >= self.end
 
     def is_in_merge(self) -> bool:
-        """Returns whether the list's shard is being merged. A merge removes deleted objects' lists despite pins."""
+        """Returns whether the list's shard is being merged with another shard.
+
+        A merge removes the block lists of deleted objects without waiting for the reads that still need them.
+        """
         reshardings = self._meta.view.topology().shard_map.reshardings
         return any(len(change.parents) > 1 and any(map(self.may_be_in_shard, change.parents)) for change in reshardings)
 

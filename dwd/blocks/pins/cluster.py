@@ -1,4 +1,7 @@
-"""Asks all nodes which blocks their running reads need (pins), and decides how long to wait for a silent node."""
+"""Asks all nodes for their pins, and decides how long to wait for a node that does not answer.
+
+A node pins the blocks that its running reads need, so that garbage collection does not delete them.
+"""
 
 from __future__ import annotations
 
@@ -15,9 +18,10 @@ from dwd.blocks.pins.messages import PinAnswer, PinQuery, merge_answers
 from dwd.runtime.concurrency import map_concurrent
 
 SILENCE_SECONDS = 300.0
-"""How long a node must fail to answer before it is assumed to have no pins. Its reads stop retrying by then.
+"""How long a node must fail to answer before it is assumed to have no pins.
 
-Until then it may have pinned anything, so a dead node delays garbage collection, drains and resharding by this much.
+If the node is cut off from the cluster, its reads have stopped retrying by then. Until then it may have pinned any
+block. So a dead node delays garbage collection, drains and resharding by this much.
 """
 RETRY_SECONDS = 30.0
 """The longest pause before a failing node is asked again. Each attempt may take until its timeout."""

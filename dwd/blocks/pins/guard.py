@@ -1,4 +1,7 @@
-"""Decides, on a shard's leader, which deleted blocks to keep for running reads, and for how long."""
+"""Decides, on a metadata shard's leader, which deleted blocks to keep for running reads, and for how long.
+
+A running read *pins* the blocks that it needs, which makes garbage collection keep them.
+"""
 
 from __future__ import annotations
 
@@ -17,9 +20,10 @@ from dwd.blocks.pins.registry import SHARE_SECONDS
 from dwd.meta.core.shard.rows import GcRow
 
 PIN_SECONDS_MAX = ORPHAN_GRACE_SECONDS / 2 + SHARE_SECONDS
-"""The longest time that a pin keeps a deleted block, which allows every read 12 hours.
+"""The longest time that a pin keeps a deleted block. It lets every read run for 12 hours.
 
-Orphan sweeps ignore pins, but delete nothing until most of their grace period has passed.
+The sweep for orphaned fragments ignores pins. But it deletes nothing until most of its grace period has passed, and
+this limit is only about half of that period.
 """
 DRAIN_WAIT_SECONDS_MAX = 300.0
 SPACE_SECONDS = 5.0
@@ -34,7 +38,7 @@ class PinGuard:
         self._full_devices: set[DeviceId] = set()
         self._space_due = clock.monotonic()
         self._drain_waits: dict[GroupId, tuple[float, float]] = {}
-        """When each shard first and last had to postpone removing block lists."""
+        """When each shard first and last had to postpone removing the block lists of deleted objects."""
 
     async def find_blocks_to_keep(
         self, rows: Sequence[GcRow], devices_of: Callable[[StoredBlock], Iterable[DeviceId]]
@@ -62,7 +66,8 @@ class PinGuard:
     async def may_remove_block_lists(self, shard: GroupId) -> bool:
         """Returns whether the shard may remove the block lists of deleted objects.
 
-        Running reads must first load the lists that they need.
+        Running reads must first load the lists that they need into memory. The shard waits for that for at most
+        DRAIN_WAIT_SECONDS_MAX.
         """
         try:
             must_wait = (await self._ask(PinQuery(draining_shards=(shard,)))).is_loading

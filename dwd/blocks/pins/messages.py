@@ -1,4 +1,8 @@
-"""The query and response about the blocks that running reads have pinned. Nodes and gateway workers both answer it."""
+"""Defines the query that asks which blocks are pinned, and its response.
+
+A running read pins the blocks that it needs, so that garbage collection keeps them. The query is answered both by nodes
+and by their gateway worker processes, which serve S3 requests.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +32,7 @@ class PinAnswer:
     is_loading: bool = False
     """Whether a read is still loading its block list from one of the query's `draining_shards`."""
     full_devices: tuple[DeviceId, ...] = ()
-    """The devices that are nearly full, if the query checks space."""
+    """The devices that are nearly full. It is filled in only if the query has `checks_space` set."""
 
 
 AskPins: TypeAlias = Callable[[PinQuery], Awaitable[PinAnswer]]

@@ -29,9 +29,15 @@ from dwd.runtime.concurrency import map_concurrent
 from dwd.runtime.tasks import Tasks
 
 LIST_BYTES_MAX = 256 * MIB
-"""The memory limit for a process's block lists. At the limit, a read that needs a new list is refused upfront."""
+"""The memory limit for the block lists of the large objects that this process is reading.
+
+At the limit, a read that needs a new list is refused before it starts.
+"""
 SHARE_SECONDS = 600.0
-"""The maximum age of a block list that a new read may share. Older lists may name blocks since re-encoded."""
+"""The maximum age at which a new read may reuse another read's block list.
+
+An older list may name blocks that have since been replaced by re-encoding.
+"""
 LOAD_WAIT_SECONDS = 1.0
 
 _log = structlog.get_logger("dwd.blocks")
@@ -40,8 +46,8 @@ _log = structlog.get_logger("dwd.blocks")
 class Pin:
     """A context manager that pins the blocks of one read.
 
-    It pins the blocks that came with the object's row. For a large object, it also pins the remaining blocks, which
-    `rest` lists.
+    It pins the blocks that were returned with the object's metadata. For a large object, it also pins the remaining
+    blocks, which `rest` lists.
     """
 
     rest: BlockList | None = None
@@ -81,7 +87,7 @@ class Pin:
 class PinRegistry:
     """Tracks the pins of this process's running reads.
 
-    The daemon's registry also reports the pins of its gateway workers, which it queries through `workers`.
+    The daemon's registry also reports the pins of its gateway worker processes, which it queries through `workers`.
     """
 
     def __init__(self) -> None:

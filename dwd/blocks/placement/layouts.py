@@ -1,4 +1,7 @@
-"""Determines the stripe widths that a layout must be balanced for."""
+"""Determines the stripe widths (fragments per block) that a layout must be balanced for.
+
+A layout is the table that assigns blocks to devices.
+"""
 
 from __future__ import annotations
 
@@ -15,13 +18,13 @@ from dwd.meta.view import ControlView
 
 
 def widths_in_use(view: ControlView, layout: Layout | None, devices: Collection[LayoutDevice] = ()) -> tuple[int, ...]:
-    """Returns the fragment counts of every bucket's profile and of the default profile.
+    """Returns the fragment counts of every bucket's erasure-coding profile and of the default profile.
 
-    A layout must be balanced for each of these counts.
+    A layout must be balanced for each of these counts. Replicas of small blocks are ignored: they use few bytes, and
+    balancing for them would move much more data.
 
-    Replicas of small blocks are ignored: they use few bytes, and balancing for them would move much more data.
-
-    If the next layout's `devices` are given, `auto` profiles are resolved for them.
+    The fragment count of the `auto` profile depends on the devices. It is computed for `devices`, the devices of the
+    next layout, if given, and otherwise for the devices of `layout`.
     """
     if layout is None:
         return ()

@@ -1,4 +1,8 @@
-"""Resolves bucket policies against the cluster's settings and a layout's failure domains."""
+"""Resolves the storage policies of buckets to erasure-coding profiles, and predicts which data will be re-encoded.
+
+The result depends on the cluster's settings, and on the failure domains of a layout (the table that assigns blocks to
+devices). The `auto` profile adapts to those domains, so a new layout can cause blocks to be re-encoded (converted).
+"""
 
 from __future__ import annotations
 
@@ -19,9 +23,10 @@ from dwd.blocks.placement.settings import CLASS_PLACES
 
 
 def class_policy(storage_class: str, bucket: Policy, stored: Stored) -> Policy:
-    """Returns the local policy for a storage class, given the bucket's policy. An empty class means STANDARD.
+    """Returns the policy for storing a storage class's blocks in this cluster, given the bucket's policy.
 
-    If the class has a remote tier, its blocks use the class's default policy until they are moved there.
+    An empty class means STANDARD. A class may be stored in a remote tier (another S3 server). Its blocks then use the
+    class's default policy until they are moved there.
     """
     if not storage_class:
         return bucket
@@ -57,9 +62,9 @@ def predict_conversions(loads: Collection[Load], after: Layout) -> tuple[Load, .
 
 
 def predict_drain_conversions(loads: Collection[Load], after: Layout) -> tuple[Load, ...]:
-    """Predicts a drain's conversions, except those that only add parity.
+    """Predicts the conversions that draining devices requires, leaving out those that only add parity.
 
-    If there is no space for the added parity, blocks move unchanged and the drain still finishes.
+    Those are optional. If there is no space for the added parity, blocks move unchanged and the drain still finishes.
     """
     domains = layout_domains(after)
     return tuple(

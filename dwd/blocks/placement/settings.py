@@ -68,5 +68,6 @@ CLASS_PLACES = {
 }
 """The setting that says how each storage class is stored, by class name.
 
-Its value is a profile, a remote tier's scheme, or None for the class's default.
+Its value is an erasure-coding profile, the scheme that names a remote tier (another S3 server), or None for the class's
+default.
 """

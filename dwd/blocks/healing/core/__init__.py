@@ -1,1 +1,1 @@
-"""Decides what a block needs from its row, its layout and the devices. Pure: no I/O, clock or randomness."""
+"""Decides which repair or move a block needs. The code uses no I/O, clock or randomness."""

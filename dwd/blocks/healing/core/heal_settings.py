@@ -1,4 +1,4 @@
-"""The cluster settings that control healing."""
+"""The cluster settings that control healing, which is the repair and rebalancing of blocks."""
 
 from dwd.base.settings.declaration import Level, Setting
 from dwd.base.settings.kinds import OneOf, OrWord, Size, Whole

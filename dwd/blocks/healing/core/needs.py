@@ -1,13 +1,14 @@
 """Decides which repair or move a block needs, from its metadata row, the newest layout and device health.
 
 The decision uses no other input, so every shard leader gets the same result. This module uses these terms:
+* A *layout* is a version of the table that assigns blocks to devices. Its number is its *epoch*.
 * A fragment is *away* while its device is not up.
 * A block is *degraded* while a fragment is away, missing, or handed off to a substitute device.
 * A block is *at risk* while losing one more failure domain would make it unreadable.
 * A block is *exposed* while it is both degraded and at risk.
 
-The failure domain is the node. If the layout never tolerated the loss of a node, the failure domain is the device
-(`dwd.blocks.placement.core.substitutes`).
+The failure domain is normally the node. A layout may put so many of a block's fragments on one node that the block
+could never survive losing that node. The failure domain is then the device (`dwd.blocks.placement.core.substitutes`).
 """
 
 from __future__ import annotations
@@ -29,13 +30,13 @@ class Cause(Enum):
     """The reason that a block needs repair. If several apply, the first one listed is used."""
 
     MISSING = "missing"
-    """A fragment was never written, or a read, scrub or presence check found it absent or corrupt."""
+    """A fragment was never written, or a read or a background check found it absent or corrupt."""
     DEAD = "dead"
-    """A fragment's device is lost, or has been down for longer than the grace period."""
+    """A fragment's device is lost, or has been down for longer than `dead_after_ms`."""
     LOAN = "loan"
     """A fragment was handed off to a substitute device and can now be moved back."""
     WEAKER = "weaker"
-    """The block has a weaker profile than its bucket requires, or more fragments than the layout has devices."""
+    """The block has less redundancy than its bucket requires, or more fragments than the layout has devices."""
     MOVE = "rebalance"
     """The newest layout places a fragment elsewhere."""
 

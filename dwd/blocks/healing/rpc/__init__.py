@@ -1,1 +1,1 @@
-"""The calls between nodes that rebuild fragments."""
+"""The RPCs with which one node asks another to rebuild fragments."""
