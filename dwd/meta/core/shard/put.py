@@ -79,8 +79,10 @@ def store_object(
 ) -> int:
     """Stores the object, and returns its version ID.
 
-    It normally becomes the latest version. An import keeps its original timestamp. In a strong bucket the object is
-    only a draft until Paxos decides.
+    It normally becomes the latest version. An imported version keeps its original timestamp instead.
+
+    In a strongly consistent bucket, the object is only stored as a draft: a tentative write that Paxos must still
+    accept. The result is then the draft's ID.
     """
     if command.era:
         return drafts.write(shard, command.bucket, command.key, new, at)
@@ -91,7 +93,10 @@ def store_object(
 
 
 def _check_source(shard: Shard, command: PutObject, key: bytes, at: At) -> lists.Staged | None:
-    """Checks that the put has one data source of the stated size, and returns its staged list, if any."""
+    """Checks that the put has one data source of the stated size.
+
+    Returns the temporary block list that earlier StageBlocks commands filled, or None if the put has no such list.
+    """
     if command.inline is not None:
         if command.blocks or command.staged:
             raise InvalidArgument("meta.two_sources", "an object is inline or in blocks, not both")

@@ -87,7 +87,10 @@ class BlocksAnswer:
 
 @frozen
 class GetBlocks(ShardQuery[BlocksAnswer]):
-    """Asks for more blocks of a manifest. Raises NotFound meta.no_such_manifest if the object was replaced."""
+    """Asks for more blocks of a large object, given the ID of its manifest (its list of parts).
+
+    Raises NotFound meta.no_such_manifest if the object was replaced.
+    """
 
     bucket: str
     key: str
@@ -242,7 +245,7 @@ class Holding:
 
 @frozen
 class HoldingsAnswer:
-    """Block counts by profile and health. `counted` is False if the shard's version has no such counts yet."""
+    """Block counts by redundancy scheme and health. `counted` is False if the shard's schema has no such counts yet."""
 
     counted: bool
     holdings: tuple[Holding, ...]
@@ -284,7 +287,10 @@ class GcPage(ShardQuery[GcAnswer]):
 
 @frozen
 class BlockPageAnswer:
-    """A page of blocks, sorted by (placement bits, ID). With `more`, pass the last ID as `after`."""
+    """A page of blocks, sorted by placement bits (the 16 bits of an ID that select its partition) and then by ID.
+
+    If `more` is set, pass the last ID as `after`.
+    """
 
     blocks: tuple[OwnedBlock, ...]
     more: bool
@@ -292,7 +298,11 @@ class BlockPageAnswer:
 
 @frozen
 class RepairPage(ShardQuery[BlockPageAnswer]):
-    """Asks for a page of the blocks that have handoffs, missing fragments or the wrong profile."""
+    """Asks for a page of the blocks that need repair.
+
+    Such a block has a missing fragment, a fragment on a device other than its assigned one, or the wrong redundancy
+    scheme.
+    """
 
     after: BlockId = FROM_THE_START
     limit: int = 256
@@ -371,11 +381,14 @@ class PlacedCounts:
 
 @frozen
 class CountPlaced(ShardQuery[PlacedCounts]):
-    """Asks the shard to count the blocks of a layout that have fragments on a selected set of devices.
+    """Asks the shard to count the blocks that have fragments on a selected set of devices.
+
+    Only blocks that use the layout (placement table) `epoch` are counted. Blocks that await repair are not counted;
+    RepairPage lists those blocks.
 
     Each element of `slots` has one byte per partition. `slots[0]` gives the position of the first selected device in
     the partition's device list, `slots[1]` that of the second, and so on. A byte of 255 means that there is no such
-    device. Blocks that await repair are not counted; RepairPage lists those blocks.
+    device.
     """
 
     epoch: LayoutEpoch

@@ -118,7 +118,7 @@ def find_blocks(reader: Reader, query: FindBlocks) -> BlockPageAnswer:
 
 
 def count_blocks_on_devices(reader: Reader, query: CountPlaced) -> PlacedCounts:
-    """Counts the blocks that have fragments on the query's devices, grouped by profile and device position.
+    """Counts the blocks that have fragments on the query's devices, grouped by redundancy scheme and device position.
 
     SQLite makes one pass for each element of `query.slots`, so no rows have to leave the shard.
     """
@@ -140,9 +140,10 @@ def count_blocks_on_devices(reader: Reader, query: CountPlaced) -> PlacedCounts:
 
 
 def _make_start_key(after: BlockId, place: int) -> tuple[Value, Value]:
-    """Returns the (placement bits, block ID) after which a page starts.
+    """Returns the sort key (placement bits, block ID) after which a page starts.
 
-    If `after` is empty, the page starts after all blocks with the placement bits `place`.
+    The placement bits are the 16 bits of a block's ID that select its partition. If `after` is empty, the page starts
+    after all blocks with the placement bits `place`.
     """
     return (get_placement_bits(after), after) if after else (place, b"\xff" * 17)
 

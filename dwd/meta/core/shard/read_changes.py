@@ -27,7 +27,11 @@ _TOMBSTONES = "SELECT changed, stamp, bucket, key, 0, '', 0, 1, 0 FROM tombstone
 
 
 def read_change_feed(reader: Reader, query: ChangesPage) -> ChangesAnswer:
-    """Returns a page of the feed. A cursor of 0 marks a new reader, which needs no earlier deletions."""
+    """Returns a page of the change feed.
+
+    Raises Conflict meta.feed_truncated if tombstones after `query.after` have been removed, unless `query.gaps` is set.
+    A reader that starts at index 0 never gets this error, because it needs no earlier deletions.
+    """
     limit = cap_page_limit(query.limit)
     start = reader.row("SELECT value FROM counters WHERE name = 'feed_start'")
     if start is not None and 0 < query.after < start[0] and not query.gaps:

@@ -153,7 +153,7 @@ def object_parts(reader: Reader, query: GetObjectParts) -> ObjectPartsAnswer:
 
 
 def read_part_details(reader: Reader, manifest: int) -> list[tuple[int, str]]:
-    """Returns the size and the checksum of each part of a manifest."""
+    """Returns the size and the checksum of each part of an object, given the ID of its manifest (list of parts)."""
     sizes = [size for _, _, size in _read_parts(reader, manifest)]
     return list(zip(sizes, part_checksums.read(reader, manifest, len(sizes)), strict=True))
 
@@ -237,7 +237,10 @@ def walk_list(reader: Reader, target: int, base: int, within: int) -> Iterator[P
 
 
 def locate_extents(reader: Reader, encoded: bytes, base: int, within: int, salt: bytes) -> Iterator[PlacedBlock]:
-    """Yields each extent's block and offset. The first starts at byte `base + within` of the object."""
+    """Yields the block and object offset of each extent (byte range of a block) in `encoded`.
+
+    The first extent starts at byte `base + within` of the object.
+    """
     own = bounds.read_trim_bounds(reader)
     for block, start, length in extents.decode(encoded):
         owned, member, elsewhere = _locate(reader, block, own)

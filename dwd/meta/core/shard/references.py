@@ -87,7 +87,8 @@ def release_for_other_shards(shard: Shard, name: BlockId, at: At) -> bool:
 def is_own(shard: Shard, name: BlockId) -> bool:
     """Returns whether this shard owns the block.
 
-    If the shard still has its sibling's rows after a split, call `convert_to_foreign` first.
+    After a split, this shard may still have rows that now belong to the other (sibling) shard. Call
+    `convert_to_foreign` first in that case, or the sibling's block counts as owned.
     """
     return bool(members.find(shard.tx, name) or blocks.find_by_original_id(shard.tx, name))
 

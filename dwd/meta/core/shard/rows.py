@@ -38,13 +38,16 @@ class ObjectRow:
     checksum: str
     part_count: int
     manifest: int
-    """The ID of a large or multipart object's manifest. It is 0 if the data is inline or the row lists the blocks."""
+    """The ID of a large or multipart object's manifest, which lists its parts.
+
+    It is 0 if the data is inline, or if the object's row lists the blocks itself.
+    """
     inline_bytes: int
     """Length of the encrypted inline bytes; -1 when there are none."""
     sealing: bytes = field(default=b"", repr=False)
     """The envelope that holds the object's wrapped encryption key. The shard does not interpret it."""
     version: int = CURRENT
-    """The version ID: a stamp or NULL_VERSION. It is CURRENT if the query asked for no version."""
+    """The version ID: a timestamp or NULL_VERSION. It is CURRENT if the query asked for no version."""
     marker: bool = False
     """Whether this version is a delete marker, which has no data."""
     latest: bool = False
@@ -97,9 +100,10 @@ class GcRow:
 
 @frozen
 class PlacedBlock:
-    """An extent that covers the bytes [offset, end) of an object.
+    """An extent (a byte range of a block) that holds the bytes [offset, end) of an object.
 
-    `within` is its offset in its part, or in the object if there are no parts. `salt` is that part's encryption salt.
+    `within` is the extent's offset in its part, or in the object if there are no parts. `salt` is that part's
+    encryption salt.
     """
 
     offset: int

@@ -1,8 +1,11 @@
-"""The state that a shard's commands share: the transaction, the counters of the current batch, and bucket epochs.
+"""Holds the state that a shard's commands share: the transaction, pending counter changes, and cached settings.
 
-Changes to counters (usage per bucket, blocks per layout, totals) are summed in memory, and written once per batch of
-log entries. Replicas may batch the same entries differently, but must end up with identical tables. So a row whose
-counts are all zero is deleted: a replica whose batch summed to zero would never have written it.
+Changes to counters (usage per bucket, blocks per placement layout, totals) are summed in memory. They are written once
+per batch of Raft log entries.
+
+Replicas may batch the same entries differently, but must end up with identical tables. For example, one replica applies
++1 and -1 in two batches and writes a row. Another sums them to zero in one batch and writes nothing. So a row whose
+counts are all zero is deleted.
 """
 
 from __future__ import annotations
@@ -31,7 +34,7 @@ HEADERS_BYTES_MAX = 16 * 1024
 ETAG_CHARACTERS_MAX = 128
 CHECKSUM_CHARACTERS_MAX = 512
 GATES_MAX = 10_000
-"""The most bucket epochs that are cached. Beyond this, the cache is cleared."""
+"""The most buckets in each per-bucket cache of `Shard`. A full cache is cleared."""
 
 _OPEN = (0, False)
 
@@ -91,7 +94,7 @@ class Shard:
         self._layouts[epoch] = self._layouts.get(epoch, 0) + blocks
 
     def hold(self, stored: StoredBlock, bucket: str, blocks: int) -> None:
-        """Adjusts the bucket's count of blocks with the same profile and health as `stored`."""
+        """Adjusts the bucket's count of blocks with the same redundancy scheme and health as `stored`."""
         key = holdings.make_count_key(stored, bucket)
         self._holdings[key] = self._holdings.get(key, 0) + blocks
 
@@ -137,19 +140,19 @@ class Shard:
             self._counters.clear()
 
     def supports_classes(self) -> bool:
-        """Returns whether the active version supports storage classes."""
+        """Returns whether the shard's current schema version supports storage classes."""
         if self._classes_kept is None:
             self._classes_kept = classes.is_supported(self.tx)
         return self._classes_kept
 
     def supports_remote_tiers(self) -> bool:
-        """Returns whether the active version supports remote tiers."""
+        """Returns whether the shard's current schema version supports remote tiers."""
         if self._has_remote_tiers is None:
             self._has_remote_tiers = classes.supports_remote_tiers(self.tx)
         return self._has_remote_tiers
 
     def keeps_bundles(self) -> bool:
-        """Returns whether the active version lets small objects share blocks."""
+        """Returns whether the shard's current schema version lets small objects share blocks."""
         if self._bundles_kept is None:
             self._bundles_kept = bundles.is_supported(self.tx)
         return self._bundles_kept
@@ -221,7 +224,7 @@ class Shard:
         self._gates.pop(bucket, None)
 
     def read_bucket_state(self, bucket: str) -> tuple[int, bool]:
-        """Returns the bucket's epoch, and whether it is sealed for deletion."""
+        """Returns the bucket's epoch (the version of its settings), and whether it is closed to writes for deletion."""
         known = self._gates.get(bucket)
         if known is None:
             row = self.tx.row("SELECT epoch, sealed FROM buckets WHERE bucket = ?", (bucket,))
@@ -234,7 +237,8 @@ class Shard:
     def set_write_gate(self, revision: int, refusal: str) -> None:
         """Blocks local writes with the error message `refusal`, or allows them if the message is empty.
 
-        It does nothing unless `revision` is newer than the stored federation config revision.
+        `revision` is the revision of the multi-region (federation) configuration. The call does nothing unless
+        `revision` is newer than the stored revision.
         """
         self.tx.run(
             "INSERT INTO write_gate VALUES (1, ?1, ?2)"
