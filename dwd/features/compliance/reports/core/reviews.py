@@ -40,8 +40,8 @@ class Stage(StrEnum):
 class Entry:
     """The rights of one account in an access review, and the decision on them.
 
-    `holder` is "operator/NAME", "user/NAME", "token/ID" or EVERYONE. `created` distinguishes the account from a later
-    one with the same name.
+    `holder` is "operator/NAME", "user/NAME", "role/NAME", "token/ID" or EVERYONE. `created` distinguishes the account
+    from a later one with the same name.
     """
 
     holder: str
