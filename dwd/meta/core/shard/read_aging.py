@@ -103,7 +103,7 @@ class _NewerVersions:
         self.newer = 0
         self.newer_objects = 0
         self.stamp = NOW
-        """The stamp of the next newer version."""
+        """The timestamp of the version that was counted last, or 0 if there is none."""
 
     def count_version(self, stamp: int, *, marker: bool) -> None:
         self.newer_objects += not marker and self.newer > 0

@@ -179,7 +179,10 @@ class Room:
 
 @frozen
 class EpochUse:
-    """The number of blocks that still refer to a layout, including those that await garbage collection."""
+    """The number of blocks that still refer to a layout (placement table).
+
+    It includes the blocks that await garbage collection.
+    """
 
     epoch: LayoutEpoch
     blocks: int

@@ -1,4 +1,4 @@
-"""Multipart uploads: CreateUpload, PutPart, SharePart, CompleteUpload, AbortUpload."""
+"""Applies the commands that create, complete and abort multipart uploads, and that store or copy their parts."""
 
 from __future__ import annotations
 
@@ -123,7 +123,10 @@ def copy_part_by_reference(shard: Shard, command: SharePart, at: At) -> Receipt:
 
 
 def _read_source_extents(shard: Shard, command: SharePart) -> list[extents.Extent]:
-    """Returns the extents that cover the copied range of the source object. Raises Conflict or InvalidArgument."""
+    """Returns the extents (byte ranges of blocks) that cover the copied range of the source object.
+
+    Raises Conflict or InvalidArgument.
+    """
     shard.require_key_in_shard(command.bucket, command.source_key.encode())
     first, end = command.offset, command.offset + command.size
     query = GetObject(
@@ -226,7 +229,7 @@ def complete_upload(shard: Shard, command: CompleteUpload, at: At) -> Receipt:
 
 
 def _find_retry_receipt(shard: Shard, command: CompleteUpload, old: objects.Present | None, at: At) -> Receipt:
-    """Returns the receipt for a retried completion. Raises NotFound if there is no sign of an earlier one."""
+    """Returns the receipt for a retried completion. Raises NotFound if nothing shows that the upload was completed."""
     query = FindCompleted(bucket=command.bucket, key=command.key, upload=command.upload)
     receipt = completed_uploads.find_retry_receipt(shard, query, command.etag, at)
     if receipt is not None:

@@ -99,7 +99,7 @@ class Version:
 
 
 def upgrade(tx: Tx) -> None:
-    """Creates the `versions` table. Does nothing unless the group is a shard."""
+    """Creates the `versions` table. Does nothing in a database that is not a shard's."""
     if not has_table(tx, "objects"):
         return
     tx.run(_TABLE)
@@ -125,7 +125,7 @@ def table_of(name: int) -> LiteralString:
 
 
 def supports_versioning(reader: Reader) -> bool:
-    """Returns whether the shard's active schema supports object versioning."""
+    """Returns whether the shard's current schema version supports object versioning."""
     return has_version(reader, VERSION)
 
 

@@ -77,7 +77,7 @@ def move_members(shard: Shard, command: MoveMembers, at: At) -> Receipt:
 
 
 def _find_remaining_members(shard: Shard, command: MoveMembers) -> list[tuple[members.MemberRow, BundleMember]]:
-    """Returns the current row and the new position of each member to be moved that still exists.
+    """Returns the current row and the new position of each of the command's members. Deleted members are skipped.
 
     Raises InvalidArgument or NotFound.
     """

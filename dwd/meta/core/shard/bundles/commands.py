@@ -1,4 +1,4 @@
-"""Commands and queries for bundles."""
+"""Commands and queries for bundles. A bundle is a block that several small objects, its members, share."""
 
 from __future__ import annotations
 
@@ -89,7 +89,7 @@ class NextDueBundle(ShardQuery[BundleAnswer]):
     bucket: str = ""
     """If set, the query instead finds a bundle of this bucket that contains any deleted bytes.
 
-    It then raises Busy while the shard is still removing its sibling's rows after a split.
+    Such a query raises Busy after a split, until the shard has removed the rows that now belong to the other shard.
     """
     thorough: bool = False
     """If set, the query instead finds a bundle with at least 1/8 of its bytes deleted.

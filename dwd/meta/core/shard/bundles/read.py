@@ -1,4 +1,4 @@
-"""Answers the queries for bundles."""
+"""Answers the queries for bundles, the blocks that several small objects share."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _WITH_DEAD_BYTES = (
 
 
 def answer(reader: Reader, query: FindBundle | NextDueBundle) -> BundleAnswer:
-    """Finds the requested bundle. The result is empty if the shard's version has no bundles yet."""
+    """Finds the requested bundle. The result is empty if the shard's schema does not support bundles yet."""
     if not schema.is_supported(reader):
         return BundleAnswer(bundle=None)
     if isinstance(query, FindBundle):

@@ -33,12 +33,12 @@ _STATEMENTS = (
 
 
 def upgrade(tx: Tx) -> None:
-    """Creates the tables, in shards only."""
+    """Creates the bundle tables. Does nothing in a database that is not a shard's."""
     if has_table(tx, "blocks"):
         for statement in _STATEMENTS:
             tx.run(statement)
 
 
 def is_supported(reader: Reader) -> bool:
-    """Returns whether the active version has the tables."""
+    """Returns whether the shard's current schema version has the bundle tables."""
     return has_version(reader, VERSION)

@@ -39,7 +39,10 @@ class SetHold:
 
 @frozen
 class TrimHistory:
-    """Deletes the changes up to and including a stamp. If Receipt.more is set, send the command again."""
+    """Deletes a hold's changes up to and including the timestamp `through`.
+
+    If Receipt.more is set, send the command again.
+    """
 
     hold: str
     through: Stamp
@@ -64,7 +67,7 @@ class VersionImage:
 
     Its data is in `inline`, in `blocks`, or in the block list `manifest`, which GetBlocks reads.
 
-    In a changelog, `stamp` is that of the command that made the change, and `content` is None for a deletion.
+    In a changelog, `stamp` is the timestamp of the command that made the change, and `content` is None for a deletion.
     """
 
     bucket: str

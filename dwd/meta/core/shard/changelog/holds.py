@@ -54,7 +54,7 @@ def _set_hold(shard: Shard, command: SetHold, at: At) -> None:
 
 
 def _trim(shard: Shard, hold: str, through: int, at: At) -> bool:
-    """Deletes a batch of the hold's rows up to the stamp `through`, and returns whether more may remain."""
+    """Deletes a batch of the hold's changelog rows up to the timestamp `through`. Returns whether more may remain."""
     tx, work, freed = shard.tx, 0, 0
     statement = (
         "SELECT stamp, number, weight, bucket IS NULL, inline_id, blocks, manifest FROM history"

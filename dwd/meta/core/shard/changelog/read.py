@@ -1,4 +1,7 @@
-"""Reads pages of versions, pages of the changelog, and the holds that retain the changelog."""
+"""Reads pages of object versions and of the changelog for backups, and lists the holds.
+
+A hold is a backup's request that the shard retain its changelog, like a PostgreSQL replication slot.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The tables of the changelog, and of the holds with which backups retain it. They exist from shard version 13 on."""
+"""Defines the tables `history` and `holds`, which exist from shard version 13 on.
+
+`history` is the changelog that backups read. Each row of `holds` is a backup's request to retain the changes under a
+bucket and prefix.
+"""
 
 from __future__ import annotations
 
@@ -57,12 +61,12 @@ CREATE TABLE history (
 
 
 def upgrade(tx: Tx) -> None:
-    """Creates a shard's tables. The control group has none."""
+    """Creates the changelog tables. Does nothing in a database that is not a shard's."""
     if has_table(tx, "objects"):
         for statement in _STATEMENTS:
             tx.run(statement)
 
 
 def is_supported(reader: Reader) -> bool:
-    """Returns whether the shard's active version has the tables."""
+    """Returns whether the shard's current schema version has the changelog tables."""
     return has_version(reader, VERSION)

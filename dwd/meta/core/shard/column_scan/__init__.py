@@ -1,1 +1,1 @@
-"""Reads many objects of a shard as columns, for SQL."""
+"""Reads the metadata of many objects of a shard in columnar form, for SQL queries over a bucket's objects."""

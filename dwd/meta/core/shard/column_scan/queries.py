@@ -62,7 +62,7 @@ class ScanObjects(ShardQuery[ObjectColumns]):
     versions: bool = False
     """Whether to return all versions and delete markers, sorted by key and then newest first."""
     below: int = 0
-    """If nonzero, the scan returns only those versions of the key `first` that are older than this stamp."""
+    """If nonzero, the scan returns only those versions of the key `first` that are older than this timestamp."""
     secret: bytes = b""
     """A two-byte prefix that marks objects with confidential metadata.
 

@@ -1,4 +1,7 @@
-"""Commands and queries of the outbox. A *queue* holds the events of one bucket for one webhook."""
+"""Commands and queries of a shard's outbox, which stores bucket notification events until they are delivered.
+
+A *queue* holds the events of one bucket for one webhook.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,8 @@ PAGE_MAX = 1_000
 class SetSubscription:
     """Stores a bucket's notification rules in the shard.
 
-    `revision` is the control group's log index at which the bucket had these rules. Newer rules are never replaced.
+    `revision` is the log index of the control Raft group at which the bucket had these rules. The command never
+    replaces rules of a newer revision.
     """
 
     bucket: str
@@ -66,7 +70,7 @@ class ListSubscriptions(ShardQuery[SubscriptionsPage]):
 class EventQueue:
     """The size of the queue of one bucket's events for one webhook.
 
-    After a shard split, it includes the sibling shard's events until those have been removed.
+    After a shard split, the size includes the events that went to the other shard, until this shard has removed them.
     """
 
     bucket: str
