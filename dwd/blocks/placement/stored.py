@@ -1,4 +1,8 @@
-"""Totals the stored data by profile, to estimate the cost and risk of a layout change."""
+"""Totals the stored data by erasure-coding profile, to estimate the cost and risk of a layout change.
+
+A layout is the table that assigns blocks to devices. A profile is the redundancy that a bucket asks for, and a scheme
+is how a block is actually stored.
+"""
 
 from __future__ import annotations
 
@@ -45,12 +49,12 @@ async def read_block_counts(meta: MetaClient, group: GroupId, *, deadline: float
 async def read_loads(meta: MetaClient, layout: Layout, *, deadline: float) -> tuple[Load, ...]:
     """Returns the stored bytes for each profile in use. Raises Unavailable or DeadlineExceeded.
 
-    A bucket's bytes are split among its schemes in proportion to their block counts. Small blocks are stored as
-    replicas, so blocks with that replica scheme count under the bucket's profile. That profile tolerates no more
-    failures than the replicas do.
+    A bucket's bytes are split among its schemes in proportion to their block counts. Even an erasure-coded bucket
+    stores its small blocks as replicas. Those blocks are counted under the bucket's profile. This never overstates
+    their protection, because the profile tolerates no more failures than the replicas do.
 
-    A bucket has no block counts if it is empty, or if its leader runs release 1.2. All its bytes then count under its
-    profile.
+    A bucket has no block counts if it is empty, or if its shard's leader runs release 1.2. All its bytes then count
+    under its profile.
     """
     schemes: dict[str, Counter[str]] = {}
     for group in meta.shards():

@@ -1,6 +1,7 @@
 """The block store's view of the cluster: devices, their health, and layouts.
 
-It is implemented over the node's copy of the control state. Tests use an in-memory fake.
+A layout is one version (epoch) of the table that assigns blocks to devices. The real implementation reads this node's
+copy of the cluster-wide state. Tests use an in-memory fake.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ class DeviceHealth(Enum):
     DOWN = "down"
     """The device failed or its node is unreachable. Its data may come back."""
     LOST = "lost"
-    """Declared lost by an operator or after the grace period. Its data is rebuilt elsewhere."""
+    """Declared lost by an operator, or after being down for too long. Its data is rebuilt elsewhere."""
 
 
 @frozen
@@ -73,7 +74,7 @@ class Topology(Protocol):
         ...
 
     def goal(self, bucket: str) -> Goal:
-        """The bucket's survival goal."""
+        """Returns the bucket's survival goal: the kind of failure domain whose loss its objects must survive."""
         ...
 
 

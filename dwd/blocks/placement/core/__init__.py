@@ -1,1 +1,4 @@
-"""Profiles, layouts, and the choice of devices. Pure: no I/O, clock or randomness."""
+"""Defines redundancy profiles, and computes the layouts that assign blocks to devices.
+
+The code uses no I/O, clock or randomness.
+"""

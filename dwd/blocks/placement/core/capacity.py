@@ -12,10 +12,10 @@ from dwd.blocks.placement.core.profiles import Profile
 
 
 def compute_usable_bytes(devices: Collection[Located], space: Mapping[DeviceId, int], profile: Profile) -> int:
-    """Returns the bytes of data that fit into `space` with the full protection of the profile.
+    """Returns how many bytes of data fit on the devices with the full protection of the redundancy profile.
 
-    A device holds one fragment of a block at most, and no node or zone holds more than an even spread gives it. So the
-    part of a large disk that the others cannot match is not usable.
+    `space` gives each device's bytes. A device holds at most one fragment of a block, and fragments are spread evenly
+    over nodes and zones. So a disk that is much larger than the others cannot be filled completely.
     """
     if len(devices) < profile.fragments:
         return 0

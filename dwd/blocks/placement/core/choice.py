@@ -1,6 +1,7 @@
-"""Chooses the redundancy profile for a bucket's blocks, either as requested or by `auto`, and explains the choice.
+"""Chooses the redundancy profile for a bucket's blocks, as requested or automatically, and explains the choice.
 
-`auto` chooses in two steps.
+The profile `auto` lets dwd choose the redundancy. In the names of other profiles, replica-N means N copies, and rs-K-M
+means Reed-Solomon with K data and M parity fragments. `auto` chooses in two steps.
 
 1. It looks up how many losses a block must survive, by customer tier and the bucket's criticality:
 

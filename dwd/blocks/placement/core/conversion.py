@@ -1,4 +1,7 @@
-"""Decides when the stored blocks of a bucket with the profile `auto` are re-encoded, and to which profile.
+"""Decides when to re-encode (convert) the stored blocks of a bucket that uses the `auto` profile, and to what.
+
+The `auto` profile chooses the redundancy from the devices in the layout, the table that assigns blocks to devices. Its
+choice can therefore change with the layout.
 
 Invariants:
 * The decision depends on the layout only. Devices that are down stay in the layout, so an outage changes nothing.

@@ -2,15 +2,16 @@
 
 The tree has the levels root > zone > rack > node > device.
 
-A layout gives each partition an ordered list of devices. A *slot* is one entry of such a list, and its *rank* is its
-position in the list. A block with n fragments uses the first n entries. Two sets of numbers control placement:
+A layout hashes blocks into partitions, and gives each partition an ordered list of devices. A *slot* is one entry of
+such a list, and its *rank* is its position in the list. A block with n fragments uses the first n entries. Two sets of
+numbers control placement:
 * `levels[n]` of a domain is a limit. It is how many entries the domain's fullest child gets if n entries are spread
   evenly. No child may hold more, so every prefix of every list is spread as evenly as the cluster's shape allows.
 * `targets[rank]` of a device is its share. It is how many slots the device should hold in ranks 0 to `rank` of all
   partitions. The share is proportional to the device's weight, as far as the limits allow.
 
-Targets are exact only for the fragment counts of the profiles in use, and are interpolated in between. Exact targets at
-every rank would move data needlessly where domains have unequal sizes.
+Targets are exact only for the fragment counts of the erasure-coding profiles in use, and are interpolated in between.
+Exact targets at every rank would move data needlessly where domains have unequal sizes.
 """
 
 from __future__ import annotations

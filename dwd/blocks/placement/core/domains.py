@@ -1,7 +1,8 @@
 """Describes a cluster's failure domains and how a block's fragments are spread over them.
 
-Placement fills zones, then nodes, then devices evenly (`dwd.blocks.placement.core.placement`). So the cluster's shape
-alone determines the effect of a failure and what a profile requires.
+Fragments are spread evenly over zones, then nodes, then devices (`dwd.blocks.placement.core.placement`). So the number
+of nodes and devices in each zone is enough to tell which failures a block survives. The actual placement does not have
+to be examined.
 """
 
 from __future__ import annotations

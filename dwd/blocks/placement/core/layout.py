@@ -44,7 +44,7 @@ DEVICES_MAX = 65_535
 
 _MAGIC = b"DWLY"
 LAYOUT_BYTES_MAX = COMMAND_BYTES_MAX - 64 * KIB
-"""The limit on the encoded size, because a layout must fit in one command."""
+"""The limit on the encoded size, because a layout must fit in one Raft command."""
 
 FORMAT = 2
 _HEAD = struct.Struct(">4sBQIBH")
@@ -53,7 +53,7 @@ _PLACE = struct.Struct(">Q")
 _DEVICE = struct.Struct(">QIH")
 _DEVICE_1 = struct.Struct(">QQI")
 _BYTE_INDEXES = 256
-"""The largest device count for which a slot's device index is encoded in one byte."""
+"""The largest device count for which an index into the device table is encoded in one byte."""
 _CRC = struct.Struct(">I")
 
 
@@ -90,7 +90,7 @@ class Layout:
         return partition_of(block, self.partitions)
 
     def device_list(self, partition: int) -> tuple[DeviceId, ...]:
-        """Returns the partition's devices in order: the fragment holders, then the preferred handoff targets."""
+        """Returns the partition's devices in order: first those that hold fragments, then the preferred substitutes."""
         start = partition * self.width
         return tuple(self.devices[i].device for i in self.slots[start : start + self.width])
 

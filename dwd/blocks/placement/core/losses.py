@@ -1,6 +1,8 @@
-"""Computes how the loss of one more failure domain affects blocks that are placed according to a layout.
+"""Computes how many fragments a block would lose if one more failure domain failed.
 
-Results are for the partition that loses the most fragments.
+A layout hashes blocks into partitions, and assigns each partition to a list of devices. Results are for the partition
+that loses the most fragments.
+
 Invariant: a fragment on a device that is already down is counted only once, even if that device's domain fails too.
 """
 

@@ -1,4 +1,7 @@
-"""Applies hypothetical changes to a layout's members: added nodes, removed nodes or devices, and new weights."""
+"""Applies hypothetical changes to a list of devices, to preview how blocks would be placed afterward.
+
+A change can add nodes, remove nodes or devices, and set new weights.
+"""
 
 from __future__ import annotations
 

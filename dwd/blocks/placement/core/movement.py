@@ -1,9 +1,10 @@
 """Computes how much data a layout change moves, and the failure tolerance before, during and after the move.
 
-A block moves atomically: its metadata changes once all its fragments are written and read back
-(`dwd.blocks.healing.repair`). So `during` the move, each block has either its old or its new placement. The exception
-is a fragment whose target device rejects writes, which stays where it was. `at_worst` covers that case. It assumes the
-worst mix of old and new locations, whichever devices reject writes and whenever they do.
+A layout hashes blocks into partitions, and assigns each partition to a list of devices. A block moves atomically: its
+metadata changes once all its fragments are written and read back (`dwd.blocks.healing.repair`). So during the move,
+each block normally has either its old or its new placement (`Survival.during`). But if a target device rejects writes,
+its fragment stays where it was. `Survival.at_worst` covers that case by assuming the worst possible mix of old and new
+locations.
 
 Tolerance is the number of arbitrary zones, racks, nodes or devices that can fail together while every block stays
 readable. The worst partition determines it.
@@ -28,14 +29,17 @@ from dwd.blocks.placement.core.profiles import Profile
 
 @frozen
 class Load:
-    """The bytes stored under a profile, before redundancy."""
+    """The bytes stored under one erasure-coding profile, before redundancy is added."""
 
     profile: Profile
     data_bytes: int
     auto: Policy | None = None
-    """The buckets' storage policy if they use the `auto` profile, and otherwise None. Its tier is always set."""
+    """The buckets' storage policy if they let dwd choose the profile (`auto`), and otherwise None.
+
+    The policy's `tier` is always set.
+    """
     is_kept: bool = False
-    """Whether automatic conversion is off. Blocks are then converted only if the layout has too few devices."""
+    """Whether automatic re-encoding is off. Blocks are then re-encoded only if the layout has too few devices."""
     converted: Profile | None = None
     """The profile to which the change of layout converts the blocks, if any."""
 
@@ -81,7 +85,8 @@ class Survival:
 class DeviceMovement:
     """How a layout change affects one device.
 
-    The slot counts are the device's fragment positions under the widest profile. The byte counts are sizes on disk.
+    The slot counts say in how many partitions the device holds a fragment, for the profile with the most fragments. The
+    byte counts are sizes on disk.
     """
 
     device: DeviceId

@@ -1,14 +1,15 @@
 """Creates a layout from a set of devices, keeping as much of the previous layout as possible.
 
-A layout gives each partition an ordered list of devices, and a *slot* is one entry of such a list. `planner` fills the
-lists. `domain_tree` computes how many slots each device should and may hold.
+A layout hashes blocks into partitions, and gives each partition an ordered list of devices. A *slot* is one entry of
+such a list. The module `planner` fills the lists, and `domain_tree` computes how many slots each device should and may
+hold.
 
 Invariants:
 * The same arguments always give the same layout.
 * Every prefix of every list is spread over zones, racks and nodes as evenly as their sizes allow.
 * No list contains a device twice while another device is unused.
-* For each fragment count in `held_for`, a device gets its weighted share of the slots to within 2%. This applies to
-  shares of at least 100 slots, as far as the failure domains allow.
+* For each fragment count in the `held_for` argument of `plan_layout`, a device gets its weighted share of the slots to
+  within 2%. This applies to shares of at least 100 slots, as far as the failure domains allow.
 """
 
 from __future__ import annotations
@@ -70,8 +71,8 @@ def plan_layout(
 def choose_partition_count(table: Sequence[LayoutDevice], width: int, present: int = 0) -> int:
     """Returns the number of partitions for a layout, which is at least `present`.
 
-    The number doubles until devices average SLOTS_PER_DEVICE slots, as long as the encoded layout fits in one command.
-    Raises InvalidArgument if even the minimum does not fit.
+    The number doubles until devices average SLOTS_PER_DEVICE slots, as long as the encoded layout fits in one Raft
+    command. Raises InvalidArgument if even the minimum does not fit.
     """
     partitions = max(present, PARTITIONS_DEFAULT)
     if compute_encoded_size(table, partitions, width) > LAYOUT_BYTES_MAX:

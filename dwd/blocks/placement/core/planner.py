@@ -34,7 +34,7 @@ CANDIDATES_MAX = 128
 The planner looks for a device that does not force a later entry of the same list to move.
 """
 VAIN_MAX = 64
-"""A balancing pass stops after this many underfull devices in a row gain no slot."""
+"""The number of consecutive devices below their share that may fail to gain a slot before a pass stops."""
 CHAIN_CHECKS_MAX = 60_000
 """The maximum number of moves examined in one search for an augmenting path.
 

@@ -1,9 +1,12 @@
 """Remote tiers: locations on other S3 servers that store the blocks of a storage class.
 
-A tier's location is written as REMOTE/BUCKET or REMOTE/BUCKET/PREFIX. A block's metadata stores a short name for it
-instead, in place of a redundancy scheme. This scheme name is "depot-" and 16 hex digits, derived only from the
-location. A cluster setting with the scheme's name stores the location. A scheme name therefore always means the same
-location, and two operators cannot define it differently.
+A tier's location is written as REMOTE/BUCKET or REMOTE/BUCKET/PREFIX. REMOTE is the name under which an operator
+registered the server (`dwctl remote list`).
+
+A block's metadata does not store the location. It stores a short name in the field that normally names the block's
+redundancy scheme. This scheme name is "depot-" and 16 hex digits, derived only from the location. A cluster setting
+with the scheme's name stores the location. A scheme name therefore always means the same location, and two operators
+cannot define it differently.
 """
 
 from __future__ import annotations
@@ -33,7 +36,7 @@ class RemoteTier:
 
     @property
     def scheme(self) -> str:
-        """The tier's name in block rows."""
+        """The short name that identifies this tier in the metadata of its blocks."""
         return f"{DEPOT_MARK}{hashlib.sha256(str(self).encode()).hexdigest()[:16]}"
 
 
