@@ -82,7 +82,10 @@ _CELLS_WITH_VERSIONS: Mapping[ObjectFact, LiteralString] = {
 
 
 def scan(reader: Reader, query: ScanObjects) -> ObjectColumns:
-    """Returns at most PAGE_BYTES_MAX of columns."""
+    """Returns a page of columns.
+
+    The number of rows is reduced until the page fits in PAGE_BYTES_MAX, or has only one row.
+    """
     limit = max(1, min(query.limit, ROWS_MAX if _WIDE.isdisjoint(query.facts) else WIDE_ROWS_MAX))
     while True:
         page = _read_page(reader, query, limit)

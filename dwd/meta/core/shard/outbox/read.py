@@ -1,4 +1,4 @@
-"""Answers the queries of the outbox."""
+"""Answers the queries of a shard's outbox, which stores bucket notification events until they are delivered."""
 
 from __future__ import annotations
 

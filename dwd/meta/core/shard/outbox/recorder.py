@@ -43,7 +43,8 @@ class _Subscription(NamedTuple):
 class Outbox:
     """A shard's outbox of notification events.
 
-    A command reports each of its changes with `add`. After the command, the engine calls `record` to store the events.
+    A command reports each of its changes with `add`. After the command, the shard's state machine calls `record` to
+    store the events.
     """
 
     def __init__(self, tx: Tx) -> None:

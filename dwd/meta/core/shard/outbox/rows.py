@@ -1,4 +1,4 @@
-"""The in-memory and stored forms of an outbox event."""
+"""Defines the in-memory and stored forms of a bucket notification event in a shard's outbox."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ ROW_OVERHEAD_BYTES = 32
 
 
 class ObjectChange(NamedTuple):
-    """What a command did to one version. Without an `origin`, the command's origin is used."""
+    """What a command did to one object version.
+
+    `origin` describes the request that caused the change. If it is None, the request of the current command is used.
+    """
 
     event: Event
     version: int

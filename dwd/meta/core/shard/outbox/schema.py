@@ -1,4 +1,4 @@
-"""The tables of the outbox, and the migration that makes them."""
+"""Defines the tables in which a shard stores undelivered bucket notifications, and the migration that creates them."""
 
 from __future__ import annotations
 
@@ -82,5 +82,5 @@ MIGRATION = Migration(
 
 
 def exists(reader: Reader) -> bool:
-    """Returns whether the shard's active version has an outbox."""
+    """Returns whether the shard's current schema version has the outbox tables."""
     return has_version(reader, OUTBOX_VERSION)

@@ -46,7 +46,8 @@ WHERE e.bucket = ?1 AND e.leaf = ?3
 def run_query(reader: Reader, query: SurveyQuery) -> object:
     """Runs an anti-entropy query, and raises the errors that the query documents.
 
-    Until the shard has removed its sibling's rows after a split, only queries for single keys are answered.
+    After a split, the shard first has to remove the rows that now belong to the other shard. Until then, it answers
+    only queries for single keys.
     """
     if not isinstance(query, SurveyKey):
         bounds.require_trimmed(reader)

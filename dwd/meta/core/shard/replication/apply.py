@@ -1,4 +1,4 @@
-"""Dispatches each replication command to its handler."""
+"""Dispatches each shard command for replication between regions to its handler."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""Starts and stops the replication of a bucket in one shard.
+"""Starts and stops the replication of a bucket between regions, in one shard.
 
-Starting creates a replication entry for each existing version. Stopping deletes the bucket's replication state.
+Starting creates a replication entry (a CRDT register) for each existing object version. Stopping deletes the bucket's
+replication state.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ SELECT coalesce(max(min(cursor, coalesce(
     (SELECT min(changed) - 1 FROM debts WHERE bucket = ?1 AND region = feeds.region), cursor
 ))), 0) FROM feeds WHERE bucket = ?1 AND filters = ''
 """
-"""The SQL for the feed position up to which at least one other region has received every entry."""
+"""The SQL for the position in the replication feed up to which at least one other region has received every entry."""
 _KEYS = {"debts": "key, slot, region", "entries": "leaf, key, slot", "leaves": "leaf", "decisions": "number"}
 """The tables that are cleared when a bucket's replication ends, each with its primary key columns after `bucket`."""
 
@@ -46,7 +47,8 @@ _KEYS = {"debts": "key, slot, region", "entries": "leaf, key, slot", "leaves": "
 def start_replication(shard: Shard, command: ShareBucket, at: At) -> Receipt:
     """Starts replicating a bucket, or updates its peer regions and their filters.
 
-    If the bucket's federation-wide identity has changed, all its entries are offered to all regions again.
+    `command.identity` identifies the bucket across all regions. If it has changed, all the bucket's replication entries
+    are offered to all regions again.
     """
     tx, bucket = shard.tx, command.bucket
     if command.own in command.peers or not all(0 < number <= REGION_ID_MAX for number in (command.own, *command.peers)):

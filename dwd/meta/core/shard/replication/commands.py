@@ -1,5 +1,8 @@
 """The shard commands for buckets that are replicated between regions. Each is idempotent.
 
+Each version in such a bucket has a replication entry, which is its CRDT state. The entries, in the order of their
+changes, form the bucket's replication feed.
+
 ShareBucket starts a bucket's replication. Before that, only SetWriteGate and ForgetBucket are accepted. The other
 commands fail with Unavailable geo.not_shared.
 """
@@ -64,7 +67,10 @@ class ShareBucket:
 
 @frozen
 class ForgetBucket:
-    """Deletes a batch of a deleted bucket's entries and conflict records. Receipt.more is set if others remain."""
+    """Deletes a batch of a deleted bucket's replication entries and stored conflicts.
+
+    Receipt.more is set if others remain.
+    """
 
     bucket: str
     created: Stamp
@@ -166,10 +172,14 @@ class MergeRemote:
     """Merges another region's state of one object version into this shard.
 
     The version's data is in `inline`, is in one `block`, or was sent earlier with StageRemote. Receipt.existed means
-    that the content and `block` were not used. Receipt.more means that a conflict was recorded.
+    that `content` and `block` were not used. Receipt.more means that a conflict was recorded.
 
-    Refused: Busy geo.content_needed; Unavailable geo.clock_ahead, geo.settings_behind; Conflict geo.maybe_deleted,
-    geo.stamp_taken; PermissionDenied objects.locked, meta.quota_exceeded; InvalidArgument.
+    The command can fail with:
+    * Busy geo.content_needed;
+    * Unavailable geo.clock_ahead or geo.settings_behind;
+    * Conflict geo.maybe_deleted or geo.stamp_taken;
+    * PermissionDenied objects.locked or meta.quota_exceeded;
+    * InvalidArgument.
     """
 
     bucket: str
@@ -183,7 +193,8 @@ class MergeRemote:
     vouched: Stamp
     """The latest time at which the source region had reason to believe that the version existed.
 
-    An unknown version is refused as possibly deleted if this region has already collected newer tombstones.
+    Suppose that this region does not know the version, and has already garbage collected tombstones newer than this
+    time. One of them may have deleted the version, so the version is refused.
     """
     content: Content | None = None
     inline: bytes | None = field(default=None, repr=False)

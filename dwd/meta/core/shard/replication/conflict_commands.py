@@ -1,4 +1,8 @@
-"""The queries for write conflicts between regions, and the command that resolves a conflict."""
+"""The queries for write conflicts between regions, and the command that resolves a conflict.
+
+When two regions write a key concurrently, one write wins. The losing write is kept as a hidden version, called a
+conflict record, until the conflict is resolved.
+"""
 
 from __future__ import annotations
 
@@ -68,7 +72,10 @@ class ConflictRecord:
 
     @property
     def has_later_version(self) -> bool:
-        """Whether a version with its own ID has been written on top of the null version, where the conflict arose."""
+        """Whether the key's current version has a version ID of its own.
+
+        Conflicts arise in the S3 "null" version, so such a version was written on top of the conflicting one.
+        """
         return self.current_row is not None and self.current_row.version != NULL_VERSION
 
 
@@ -89,7 +96,10 @@ class ConflictDecision:
 
 @frozen
 class MergedObject:
-    """The object that a merge hook produced from both sides. Without a `block`, its bytes are inline."""
+    """The object that a merge hook produced from the two conflicting versions.
+
+    If `block` is None, the object's bytes are in `CloseConflict.inline`.
+    """
 
     size: int
     etag: str
@@ -101,8 +111,12 @@ class MergedObject:
 class CloseConflict:
     """Atomically closes a conflict record and writes the chosen result. `dot` identifies the losing write.
 
-    Refused: NotFound geo.no_such_conflict; Conflict geo.conflict_changed, geo.conflict_key_taken; Busy
-    geo.winner_under_way; PermissionDenied meta.quota_exceeded; InvalidArgument.
+    The command can fail with:
+    * NotFound geo.no_such_conflict;
+    * Conflict geo.conflict_changed or geo.conflict_key_taken;
+    * Busy geo.winner_under_way;
+    * PermissionDenied meta.quota_exceeded;
+    * InvalidArgument.
     """
 
     bucket: str
@@ -124,7 +138,10 @@ class CloseConflict:
     merged: MergedObject | None = None
     inline: bytes | None = field(default=None, repr=False)
     sealing: bytes = field(default=b"", repr=False)
-    """The key envelope. With Keep.BOTH and Keep.MERGED, it and `inline` are encrypted for the target object key."""
+    """The wrapped encryption key of the object that the command writes.
+
+    With Keep.BOTH and Keep.MERGED, this field and `inline` must be encrypted for the S3 key that is written.
+    """
     lock: Lock = UNLOCKED
     room: Room | None = None
 

@@ -54,7 +54,10 @@ def record_losing_write(
 
 
 def add_record(shard: Shard, bucket: str, key: str, loser: Register, winner: Register, found: Version, at: At) -> int:
-    """Adds a conflict record's entry. Returns the version ID for its data, or 0 if the record already exists."""
+    """Adds the replication entry (CRDT state) of a new conflict record.
+
+    Returns the version ID under which to store the record's data, or 0 if the record already exists.
+    """
     slot, content = Slot(key=key, name=conflict_version_id(loser.dot)), found.content
     if entries.find(shard.tx, bucket, slot) is not None:
         return 0

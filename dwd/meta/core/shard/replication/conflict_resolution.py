@@ -35,7 +35,7 @@ from dwd.meta.core.tx import At, Tx, has_version
 
 
 def make_no_conflict_error(bucket: str) -> NotFound:
-    """Returns the error for a record that is closed, or has not come to this region yet."""
+    """Returns the error for a conflict that is already resolved, or whose record has not reached this region yet."""
     hint = f"`dwctl geo conflict list {bucket}` shows the open ones, `dwctl geo conflict log {bucket}` the decided ones"
     return NotFound("geo.no_such_conflict", "no such conflict is open in this region", hint=hint)
 
@@ -89,7 +89,7 @@ def _validate_decision(command: CloseConflict, record: ConflictRecord) -> None:
 
 
 def _find_earlier_copy(tx: Tx, command: CloseConflict, lost: objects.Present) -> Replacement | None:
-    """Finds a copy of the conflicting version that already exists under the key with the suffix.
+    """Finds an existing copy of the conflicting version under the key `command.key + command.suffix`.
 
     Another region may have sent that copy, and then failed before it sent the tombstone that closes the conflict.
     """

@@ -1,4 +1,4 @@
-"""Applies DropCopies, which removes versions from this region only."""
+"""Applies DropCopies, which removes object versions of a replicated bucket from this region only."""
 
 from __future__ import annotations
 

@@ -64,7 +64,8 @@ def update_retry_queue(tx: Tx, command: SettleDebts, at: At) -> Receipt:
 def collect_tombstones(shard: Shard, command: CollectTombstones, at: At) -> Receipt:
     """Deletes a batch of old tombstones that every region has acknowledged.
 
-    If a key has an open conflict, its tombstone is renewed instead, because resolving the conflict needs it.
+    If a key has an unresolved conflict, its tombstone moves to the end of the feed instead, because resolving the
+    conflict needs it.
     """
     tx, bucket = shard.tx, command.bucket
     expired = [row for row in list_acked_tombstones(tx, bucket, STEP_ROWS) if row[0] < command.before]
@@ -79,7 +80,10 @@ def collect_tombstones(shard: Shard, command: CollectTombstones, at: At) -> Rece
 
 
 def list_acked_tombstones(reader: Reader, bucket: str, limit: int) -> list[Row]:
-    """Returns (position, leaf, key, slot) of the oldest tombstones that every region has."""
+    """Returns the oldest tombstones that every region has acknowledged.
+
+    Each row is (feed position, Merkle tree leaf, key, version ID).
+    """
     statement = f"SELECT changed, leaf, key, slot {_TOMBSTONES} AND changed <= ?2 AND NOT {_IS_OWED}"
     return list(reader.rows(f"{statement} ORDER BY changed LIMIT ?3", (bucket, _slowest(reader, bucket), limit)))
 

@@ -27,7 +27,7 @@ _VERSIONS = (
 
 
 def read_feed_filters(reader: Reader, bucket: str, region: RegionId) -> tuple[str, int]:
-    """Returns a region's replication filters, and the feed position up to which former filters were in effect.
+    """Returns a region's replication filters, and the replication feed position up to which older filters applied.
 
     Entries before that position may have been skipped.
     """
@@ -51,14 +51,19 @@ def is_filtered_out(reader: Reader, bucket: str, filters: str, entry: SharedEntr
 
 
 def version_sort_key(slot: Slot, dated: int) -> int:
-    """Returns a version's sort position within its key. A conflict record gets 0, because it supersedes nothing."""
+    """Returns a version's sort position among the versions of its key.
+
+    The position is the version ID, or the write time `dated` for the "null" version. A hidden version, such as a write
+    that lost a conflict, gets 0 because it supersedes nothing.
+    """
     return 0 if is_hidden_version(slot.name) else dated if slot.name == NULL_VERSION else slot.name
 
 
 def find_neighbor_versions(reader: Reader, query: FindRelatives) -> EntriesAnswer:
-    """Returns the replication entries of up to five versions of a key that are not deleted.
+    """Returns the replication entries of up to five versions of a key. Deleted versions are left out.
 
-    They are the two with the lowest IDs and, among those with IDs from `query.rank` on, the first two and the last.
+    It returns the two versions with the lowest IDs. Among the versions whose ID is at least `query.rank`, it also
+    returns the first two and the last.
     """
     key = query.key.encode()
     row_key = (query.bucket, leaf_of(key), key)

@@ -23,7 +23,7 @@ from dwd.meta.core.shard.state import Shard, check_key_envelope, check_metadata
 from dwd.meta.core.tx import At, Reader
 
 LEASE_RENEWAL_MS = 3_600_000
-"""How often a transfer renews the leases on the parts that it has already staged, so that they do not expire."""
+"""How often a transfer marks its earlier block lists as still in use, so that they do not expire as abandoned."""
 
 
 def make_content_needed_error() -> Busy:

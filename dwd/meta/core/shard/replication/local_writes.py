@@ -1,7 +1,9 @@
 """Records each local write to a replicated bucket for other regions, in the same transaction as the write.
 
-The record is the version's replication entry, a CRDT register. Each write is also reported to the trackers with which
-running restores detect concurrent changes.
+The record is the version's replication entry, a CRDT register.
+
+Each write is also reported to `shard.trackers`. A running restore job uses those trackers to detect that a client has
+changed a version.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ Description = tuple[bytes, Lock]
 def make_version_time(shard: Shard, bucket: str, at: At) -> At:
     """Returns the log index and timestamp for a new version.
 
-    In a replicated bucket, the timestamp also identifies this region (it is a CRDT dot).
+    In a replicated bucket, the timestamp also encodes this region's ID, which makes it unique across regions.
     """
     return (
         At(index=at.index, stamp=entries.next_change_id(shard, bucket, at))
