@@ -21,8 +21,8 @@ REMEMBERED_MAX = 1_000
 class Rules:
     """The cache of bucket access rules. Each node has one.
 
-    Hazard: anonymous callers are authorized from this node's replica of the control group alone. A stale replica could
-    grant access that has been revoked, so `load_rules` requires a fresh one.
+    Hazard: anonymous callers are authorized only from this node's replica of the control Raft group, which stores the
+    rules. A stale replica could grant access that has been revoked, so `load_rules` requires an up-to-date one.
     """
 
     def __init__(self, meta: MetaClient) -> None:
@@ -33,7 +33,7 @@ class Rules:
         return self._meta.view.documents(bucket)
 
     def is_minio_compatible(self, bucket: str) -> bool:
-        """Returns whether the bucket follows MinIO's rules. Raises Unavailable if this node has no control state."""
+        """Returns whether the bucket follows MinIO's rules. Raises Unavailable if this node lacks the cluster state."""
         return MINIO_COMPATIBLE.effective_value(self._meta.view.topology(), bucket=bucket)
 
     async def load_rules(self, row: BucketRow) -> BucketRules:
@@ -69,5 +69,5 @@ def _limit_to_unsigned(statement: Statement) -> Statement:
 
 
 def _has_same_access(cached: Mapping[str, bytes], current: Mapping[str, bytes]) -> bool:
-    """Returns whether two sets of bucket documents have the same access control documents."""
+    """Returns whether two sets of a bucket's configuration documents agree on everything that controls access."""
     return cached is current or all(cached.get(kind) == current.get(kind) for kind in KINDS)

@@ -58,13 +58,13 @@ _FOR_BUCKETS = {mode: setting for setting, mode in _OF_BUCKETS.items()}
 
 
 class NamedKeys(Protocol):
-    """Finds the encrypted named keys in the local control state."""
+    """Looks up named keys, the encryption keys that SSE-KMS requests select, in the local copy of the cluster state."""
 
     def named_key(self, name: str) -> rows.NamedKeyRow | None: ...
 
 
 class ObjectKeys:
-    """Provides the key encryption keys that wrap data keys: bucket keys and named keys."""
+    """Provides the key encryption keys that wrap data keys: each bucket's own key, and the named keys of SSE-KMS."""
 
     def __init__(self, keyring: Keyring, named: NamedKeys, vault: VaultKeys | None = None) -> None:
         """Uses the cluster's `keyring` to decrypt stored keys. Without `vault`, keys in Vault are unavailable."""
@@ -147,7 +147,7 @@ def bucket_encryption(row: BucketRow) -> Encryption:
 
 
 def build_at_rest(compression: int, encryption: Encryption) -> rows.AtRest:
-    """Converts a bucket's compression and encryption settings to the form that the control group stores.
+    """Converts a bucket's compression and encryption settings to the form that is stored in the bucket's record.
 
     Raises InvalidArgument for customer-provided keys.
     """

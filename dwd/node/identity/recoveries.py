@@ -1,7 +1,7 @@
-"""Records the runs of `dwd recover-identity` in identity_dir/recovered.json. The daemon logs them when it starts.
+"""Records the runs of `dwd recover-identity`, which replaces a node's expired certificate.
 
-The file is a list, oldest first. Each entry says when the command ran, who ran it, and which certificate replaced
-which.
+The record is identity_dir/recovered.json, and the daemon logs it when it starts. The file is a list, oldest first. Each
+entry says when the command ran, who ran it, and which certificate replaced which.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
-"""Renews this node's certificate before it expires, and trusts the CAs that the control group lists.
+"""Renews this node's certificate before it expires, and keeps the node's list of trusted CAs up to date.
 
-A node signs its next certificate itself. Its copy of the control state has the encrypted CA key, and its keyring
-decrypts that key. So renewal works even while no other node responds.
+The control Raft group stores the cluster-wide state (the control state), which lists the CAs and has the encrypted CA
+key. A node signs its next certificate itself: its keyring decrypts the CA key in its own copy of that state. So renewal
+works even while no other node responds.
 
 Invariants:
 * This node trusts a CA before it signs with that CA.
@@ -42,7 +43,7 @@ from dwd.runtime.worker import Progress
 LOOK_SECONDS_MAX = 60.0
 LOOKS_PER_LIFE = 12
 RECOVERED_SECONDS_MIN = 6 * 3_600.0
-"""A recovered certificate is renewed this long before it expires, even if the cluster has not been reached."""
+"""A certificate from `dwd recover-identity` is renewed this long before expiry, even if the cluster is out of reach."""
 
 RENEWALS = counter(
     "dwd.node.certificate.renewals",

@@ -1,6 +1,6 @@
-"""Keeps the control group's record of this node's addresses and devices up to date.
+"""Reports this node's addresses and devices to the control group, which is the Raft group for cluster-wide state.
 
-The layout, which maps blocks to devices, is computed from these records. When a device is added or lost, the control
+The layout, which maps blocks to devices, is computed from these reports. When a device is added or lost, the control
 group's leader plans a new layout and applies it by compare-and-swap. Devices that are merely down stay in the layout,
 and their writes go to other devices meanwhile.
 """
@@ -32,8 +32,8 @@ NOT_CONFIGURED = "not found in any directory that its node's settings list"
 class LocalDevice:
     """The state of one of this node's devices, as reported to the control group.
 
-    `failed` says why the device is out of service. `suspect` says why it may be missing fragments. `given_up` lists
-    devices that its directory held earlier and whose data can be rebuilt.
+    `failed` says why the device is out of service. `suspect` says why it may be missing fragments. `given_up` lists the
+    devices that this one replaced in the same directory. They are reported as lost, so that their data is rebuilt.
     """
 
     device: DeviceId

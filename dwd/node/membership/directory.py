@@ -1,7 +1,8 @@
-"""Resolves node addresses and authorizes callers, from the local control state.
+"""Resolves node addresses and authorizes callers, using this node's copy of the cluster-wide state (control state).
 
-A node without control state uses the addresses that it received when joining, which are saved in peers.json. A newer
-address that a peer announced itself takes precedence (`dwd.net.discovery`).
+That state comes from the control Raft group. A node that does not have it yet uses the addresses that it received when
+joining, which are saved in peers.json. A newer address that a peer announced itself takes precedence
+(`dwd.net.discovery`).
 """
 
 from __future__ import annotations
@@ -87,7 +88,8 @@ class Membership:
     def update_operators(self, answer: OperatorsAnswer) -> bool:
         """Adopts the list of operators, and returns whether it changed.
 
-        If the control group's version predates operators, every operator certificate has the admin role.
+        If the control group runs a version that has no list of operators, every operator certificate has the admin
+        role.
         """
         operators = {row.name: row for row in answer.operators} if answer.known else None
         changed = operators != self._operators
@@ -121,9 +123,9 @@ class Membership:
 
         Raises PermissionDenied, or Unavailable meta.control_stale if an operator's call needs fresher control state.
 
-        Nodes are admitted even by a stale member list, because their calls are what refreshes it. A node without
-        control state, after a join or a disk loss, admits every node with a cluster certificate. It gets the state from
-        one of them.
+        Calls from nodes are accepted even if the member list is stale, because only such calls can refresh the list.
+        After a join or a disk loss, this node has no control state. It then accepts every node that has a certificate
+        of this cluster, because it must get the state from one of them.
         """
         access = METHODS.get(method, NOT_LISTED)
         match peer.kind:

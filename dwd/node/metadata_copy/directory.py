@@ -1,6 +1,6 @@
-"""Writes the files of the metadata copy on one device.
+"""Writes the files of the metadata copy on one device. The copy is a backup of metadata that no other node has.
 
-This code runs in the device's process, if there is one, and has no encryption keys.
+If the device is served by a child process of its own, this code runs there. It has no encryption keys.
 """
 
 from __future__ import annotations
@@ -61,7 +61,8 @@ Send = Callable[[Request], Awaitable[Reply]]
 class CopyDirectory:
     """The metadata copy on one device.
 
-    It may use half of the device's reserve, so that copying continues after clients have filled the disk.
+    A share of the device (`reserve_share`) is kept free of client data. The copy may use half of that space, so that
+    copying continues after clients have filled the disk.
     """
 
     def __init__(
@@ -95,7 +96,10 @@ class CopyDirectory:
         return Reply()
 
     def _load(self) -> Manifest | None:
-        """Returns the manifest, unless it is absent, corrupt or lacks files. Removes what a crash left behind."""
+        """Returns the manifest, or None if it is absent, is corrupt or lists a missing file.
+
+        Removes the files that a valid manifest does not list, which a crash may have left behind.
+        """
         try:
             if (manifest := read_manifest(self._files, self._device)) is not None:
                 self._require_segments(manifest)

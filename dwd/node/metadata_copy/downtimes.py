@@ -37,7 +37,7 @@ def record_downtime(files: Files, paths: Paths, begin_ms: int, end_ms: int) -> N
 
 
 def is_from_downtime(manifest: Manifest, files: Files, paths: Paths) -> bool:
-    """Returns whether the copy changed at a time when, according to data_dir, the node was not running."""
+    """Returns whether the metadata copy changed during a downtime that is recorded in data_dir."""
     changed_ms = max((stamp_ms(Stamp(copy.stamp)) for copy in manifest.groups), default=0)
     return any(begin < changed_ms and max(changed_ms, manifest.unix_ms) < end for begin, end in _load(files, paths))
 

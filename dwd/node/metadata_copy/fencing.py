@@ -1,7 +1,7 @@
 """Discards the metadata copies on a node's devices if the cluster was recovered from quorum loss without this node.
 
-Such a node must rejoin with an empty data_dir. A usable copy would prevent that: the node would refuse to start until
-the copy was restored.
+Such a node is called fenced, and must rejoin with an empty data_dir. But a node with an empty data_dir refuses to start
+while one of its devices has a metadata copy that could be restored.
 """
 
 from __future__ import annotations

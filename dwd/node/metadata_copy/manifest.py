@@ -30,7 +30,10 @@ _CRC_BYTES = 4
 
 @frozen
 class Segment:
-    """One file of the metadata copy. Only the first `batches` batches are valid, and they end at byte `size`."""
+    """One file of the metadata copy. Records are appended to it in batches.
+
+    Only the first `batches` batches are valid, and they end at byte `size`.
+    """
 
     number: int
     journal: bytes
@@ -51,7 +54,11 @@ class Snapshot:
 
 @frozen
 class Origin:
-    """The split or merge that created a shard. Its `Resharding` stays JSON, because device processes lack that type."""
+    """The split or merge that created a shard.
+
+    `resharding` is a `Resharding` as JSON. It is not decoded here, because the child processes that serve devices lack
+    that type.
+    """
 
     parents: tuple[GroupId, ...]
     resharding: bytes
@@ -72,7 +79,7 @@ class GroupCopy:
     stamp: int = 0
     """The timestamp of the entry at `index`, or 0 if it is not known yet."""
     first_segment: int = 0
-    """The oldest log segment that may contain its entries, or 0 if it has none."""
+    """The number of the oldest log segment that may contain this group's entries, or 0 if the copy has no entries."""
     snapshot: Snapshot | None = None
     origin: Origin | None = None
 
@@ -89,7 +96,7 @@ class Manifest:
     key_id: str
     unix_ms: int
     control_position: tuple[int, int]
-    """The control group's term and log index. They order copies by age, even if the clock has jumped."""
+    """The term and log index of the control Raft group. They order copies by age, even if the clock has jumped."""
     nodes: tuple[NodeId, ...]
     devices: tuple[DeviceId, ...]
     """The devices that may hold a newer copy."""
@@ -143,7 +150,7 @@ def is_restorable(groups: Mapping[GroupId, GroupCopy], group: GroupId) -> bool:
 
 
 def sort_newest_first(manifests: Mapping[Path, Manifest]) -> Sequence[Path]:
-    """Orders the devices of one node by the progress of their copies."""
+    """Returns the device paths, ordered so that the device with the newest metadata copy comes first."""
     group_sets = [{copy.group for copy in manifest.groups} for manifest in manifests.values()]
     positions = [manifest.control_position for manifest in manifests.values()]
 

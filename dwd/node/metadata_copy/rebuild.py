@@ -1,4 +1,4 @@
-"""Builds the databases and the Raft log in an empty data_dir from one device's copy."""
+"""Rebuilds the databases and the Raft log in an empty data_dir from the metadata copy (a backup) on one device."""
 
 from __future__ import annotations
 
@@ -102,7 +102,10 @@ class Rebuilder:
 
 
 def _remove_other_members(copy: GroupCopy, position: SnapshotMeta, term: Term) -> tuple[Entry, ...]:
-    """Removes learners and witnesses, which may have entries that the copy lacks. They rejoin as new replicas."""
+    """Returns a log entry that removes the group's other members, or no entry if the group has none.
+
+    They are learners and witnesses, and may have log entries that the copy lacks. They rejoin as new replicas.
+    """
     members = position.configuration.members
     if len(members) <= 1:
         return ()

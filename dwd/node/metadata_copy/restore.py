@@ -1,4 +1,6 @@
-"""`dwd restore-metadata`: recreates a lost data_dir, identity_dir or both from the newest copy on the node's devices.
+"""`dwd restore-metadata`: recreates a lost data_dir, identity_dir or both from the node's devices.
+
+The devices hold backups of these directories, called metadata copies. The newest intact copy is used.
 
 Invariants:
 * The command changes no copy, and never overwrites an existing identity or database.
@@ -113,7 +115,10 @@ def restore_metadata(
 
 
 def _read_key(paths: Paths, key_file: Path | None, *, has_identity: bool) -> NodeKeyPair:
-    """Reads the sealing key. An existing identity's key always wins, so that no other node's copy is restored."""
+    """Reads the node's private key, which decrypts the copy.
+
+    If the node still has its identity, `key_file` is ignored, so that another node's copy cannot be restored.
+    """
     path = paths.identity / identities.SEALING_FILE if has_identity or key_file is None else key_file
     hint = f"if the identity is damaged, move {paths.identity} aside, and {_KEY_HINT}" if has_identity else _KEY_HINT
     try:

@@ -95,8 +95,9 @@ def require_not_behind(
 ) -> None:
     """Raises SafetyRefused if data_dir is older than the metadata copy, because starting would overwrite that copy.
 
-    If a disk is absent, pass the current time as `lacks_disks_at_ms`. If no copy can be checked now, the node's
-    apparent downtime is recorded. A copy written during that period later reveals that data_dir was outdated.
+    If a disk is absent, pass the current time as `lacks_disks_at_ms`. If the other disks have no copy to compare with,
+    the time since the last log entry is recorded as a downtime. The absent disk may return with a copy that was written
+    during that downtime, which shows that data_dir was outdated.
     """
     paths = paths_of(settings)
     ends = {group: log.entries[-1] if log.entries else log.compacted for group, log in logs.items()}

@@ -1,4 +1,4 @@
-"""Reads the data for the metadata copy: the log positions and database pages of unreplicated Raft groups.
+"""Reads the log positions and database pages of unreplicated Raft groups, so that they can be copied to devices.
 
 A snapshot is read directly from the database file, so it needs no space in data_dir. The database is first
 checkpointed, and a read transaction is opened. While that transaction lasts, SQLite writes only to the WAL and leaves
@@ -109,7 +109,7 @@ class CopySource:
     def has_replayed(self, groups: Mapping[GroupId, GroupStatus]) -> bool:
         """Returns whether the groups have finished replaying their logs after startup.
 
-        Until then, the copy is newer than their databases.
+        Until then, the metadata copy on the devices may be newer than their databases.
         """
         return all(
             status.failed or status.applied >= min(status.last, self._replay_ends.get(group, 0))
@@ -180,6 +180,6 @@ class CopySource:
 def _is_only_voter(status: GroupStatus) -> bool:
     """Returns whether this replica is the group's only voter.
 
-    Learners do not count, because the group acknowledges writes however far they lag.
+    Learners do not count as replication, because the group acknowledges writes without waiting for them.
     """
     return [peer.replica for peer in status.configuration.members if peer.role is MemberRole.VOTER] == [status.replica]

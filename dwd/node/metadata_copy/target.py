@@ -1,4 +1,7 @@
-"""Keeps the metadata copy on one device: runs its writer in the background, and retries after failures."""
+"""Maintains the backup of this node's metadata (the metadata copy) on one device.
+
+The copy is written in the background, and failed writes are retried.
+"""
 
 from __future__ import annotations
 
@@ -118,7 +121,7 @@ class CopyTarget:
             self._start(self._update, self._load())
 
     def start_catch_up(self, cut: Cut, sizes: Mapping[GroupId, int]) -> None:
-        """Starts the next write or snapshot that brings the copy up to `cut`."""
+        """Starts the next write or snapshot that brings the copy up to `cut`, the metadata's state at one instant."""
         writer = self._writer
         if writer is None or not self._update.is_ready(cut.monotonic):
             return
@@ -229,9 +232,9 @@ class CopyTarget:
         return Scope.NOTHING if file_system == context.paths.identity.stat().st_dev else Scope.IDENTITY, file_system
 
     async def _send(self, request: Request) -> Reply:
-        """Sends a request to the copy's directory, through the device's process if it has one.
+        """Sends a request to the copy's directory, through the child process that serves the device if there is one.
 
-        A process is preferred because a thread that hangs with its disk keeps the daemon from exiting.
+        The child process is preferred, because a thread that is stuck on a hung disk keeps the daemon from exiting.
         """
         if isinstance(self.opened, DeviceProcess):
             return await self.opened.call(DeviceServer.copy_metadata, request)

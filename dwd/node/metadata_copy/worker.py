@@ -1,6 +1,7 @@
-"""Chooses the devices that keep a copy of this node's metadata, and updates each copy every second.
+"""Backs up metadata that no other node has to this node's data devices.
 
-Log compaction and fragment deletion wait here until the copies have caught up.
+The worker chooses the devices that keep a copy, and updates each copy every second. Raft log compaction and fragment
+deletion call into this module, and wait until the copies have caught up.
 """
 
 from __future__ import annotations
@@ -250,9 +251,10 @@ class MetadataCopy:
         return keepers
 
     def _refresh_files(self, control_index: int, groups: Sequence[GroupId]) -> None:
-        """Starts to reread the node's files if a periodic read is due or the control group has changed.
+        """Starts to reread the node's identity files and other small files, if they may have changed.
 
-        Keys and certificates change together with the control group.
+        They are read periodically. They are also read when the control Raft group has applied new entries, because such
+        entries can change keys and certificates.
         """
         now = self._clock.monotonic()
         is_due = now - self._files_read_at >= (FILES_SECONDS if groups else SIZES_SECONDS)

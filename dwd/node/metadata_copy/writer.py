@@ -1,6 +1,7 @@
-"""Brings the metadata copy on one device up to date: appends log entries, takes snapshots, and replaces the manifest.
+"""Updates the backup of this node's metadata (the metadata copy) on one device.
 
-The manifest lists the copy's files, which are called segments.
+The writer appends Raft log entries, takes snapshots of databases, and replaces the manifest. The manifest lists the
+copy's files, which are called segments.
 
 Invariants:
 * A new manifest is written only if all Raft groups in it can be restored. Until then, the previous manifest and its
@@ -51,7 +52,10 @@ This bounds the space used, the duration of a restore and the cost of snapshots.
 """
 LOG_BYTES_MIN = MIB
 SPARE_SEGMENTS_MAX = 64
-"""The number of extra log segments that are tolerated. Each snapshot and each restart begins a segment."""
+"""How many log segments, beyond two per Raft group, a copy may have before a snapshot is taken to remove some.
+
+Each snapshot and each restart begins a new segment.
+"""
 SHRUNK_SHARE = 0.75
 SNAPSHOT_AGE_MS_MIN = 60_000
 SNAPSHOT_AGE_MS_MAX = 7 * DAY_SECONDS * 1000
@@ -91,7 +95,10 @@ class CopyWriter:
         return not self._finished and self._content == cut.change_key
 
     async def advance(self, cut: Cut) -> bool:
-        """Copies the log entries up to `cut`, and returns whether that state can now be restored. Raises DwError."""
+        """Copies the log entries up to the positions captured in `cut`. Raises DwError.
+
+        Returns whether the state at those positions can now be restored.
+        """
         async with self._writing:
             records: list[Record] = []
             for status in cut.groups.values():

@@ -1,4 +1,4 @@
-"""Identifies builds. A daemon and its workers must run the same build, so their messages need no versions."""
+"""Checks that a daemon and its child processes run the same source code, so that their messages need no versions."""
 
 from __future__ import annotations
 

@@ -80,9 +80,10 @@ class Verb(IntEnum):
 
 _MUTATING_VERBS = frozenset({Verb.PROPOSE, Verb.PASS_ON, Verb.NEXT, Verb.RELEASE})
 _SPAN_NAMES = {verb: f"daemon.{verb.name.lower()}" for verb in (Verb.PROPOSE, Verb.ANSWER)}
-"""The calls that are traced.
+"""The span name of each type of call that is traced.
 
-Read rounds are left out because each serves many requests, and forwarded requests because each takes many calls.
+READ_ROUND is left out because one such call serves many client requests. Requests that are forwarded to the daemon are
+left out because each takes many calls.
 """
 
 

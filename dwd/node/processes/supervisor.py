@@ -33,7 +33,9 @@ START_SECONDS = 120
 SILENT_SECONDS = 3
 """How long a worker may leave a heartbeat unanswered before the daemon accepts new connections in its place."""
 SILENT_AT_STOP_SECONDS = 10
-"""How long a stopping daemon waits for a hung worker. If the daemon waited longer, its supervisor would kill it."""
+"""How long a stopping daemon waits for a hung worker. It is short, so that the service manager does not kill the
+daemon.
+"""
 BACKOFF_SECONDS_MIN = 0.25
 BACKOFF_SECONDS_MAX = 60.0
 """The longest delay before a restart. The delay is reset once a worker has run for this long."""

@@ -1,11 +1,10 @@
-"""Decides whether this node has started, and whether it should be sent requests.
+"""Decides whether this node has started, and whether it is ready to be sent requests.
 
-Invariant: a node counts as started even if it is draining or its devices have failed. A supervisor kills a node that
-does not report having started. Such a node must keep running until its Raft replicas and data have been moved
-elsewhere.
+A restarted node is ready only once its Raft replicas have caught up. A rolling restart would otherwise stop the next
+node before this one can take part in a quorum.
 
-A restarted node is ready only once its replicas have caught up. A rolling restart would otherwise stop the next node
-before this one can take part in a quorum.
+Invariant: a node counts as started even if it is draining or its devices have failed. It must keep running until its
+replicas and data have been moved elsewhere, and a supervisor would kill it if it did not report having started.
 """
 
 from __future__ import annotations
@@ -34,9 +33,12 @@ AT_ONCE = 32
 ANSWER_SECONDS = 2.0
 AGAIN_SECONDS = 0.05
 LEADERLESS_SECONDS = 5.0
-"""How long to wait for a leaderless group. Such a group must not keep its nodes from serving other groups."""
+"""How long readiness waits for a Raft group that has no leader. The node then serves its other groups anyway."""
 OUT_OF_SPACE_SECONDS = 5.0
-"""How long the disk must be full before the node is unready. A node needs a moment to release its ballast file."""
+"""How long the metadata disk must be full before the node reports that it is not ready.
+
+The delay gives the node time to free space by releasing its ballast file, which exists only to reserve space.
+"""
 NAMED_MAX = 5
 _WORKING = frozenset({DeviceState.ACTIVE, DeviceState.DRAINING, DeviceState.READ_ONLY})
 
@@ -151,7 +153,8 @@ def why_no_space(host: Host, shortages: DiskShortages, node: NodeId) -> str:
 def why_not_in_layout(layout: Layout, devices: Iterable[DeviceView], node: NodeId) -> str:
     """Returns a not-ready reason while a new node is missing from the layout, and otherwise an empty string.
 
-    The `auto` profile ignores a node until the layout includes it.
+    The layout is the table that maps blocks to devices. The `auto` erasure-coding profile adapts to the cluster's size,
+    but ignores a node until the layout includes it.
     """
     if any(device.node == node for device in layout.devices) or not any(
         device.node == node and device.is_placeable for device in devices

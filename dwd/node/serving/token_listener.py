@@ -25,9 +25,10 @@ LIMITS = Limits(calls_max=128, calls_per_peer_max=64, streams_per_connection=16,
 
 
 class TokenAdmission:
-    """Authenticates and authorizes gRPC callers by their tokens, using the local replica of the control group.
+    """Authenticates and authorizes gRPC callers by their tokens.
 
-    It implements `Bearers` and `Admission` of `dwd.net.rpc`.
+    It looks tokens up in the local replica of the control Raft group. It implements `Bearers` and `Admission` of
+    `dwd.net.rpc`.
     """
 
     def __init__(self, view: ControlView, freshness: Freshness, clock: Clock, rate: Rate) -> None:

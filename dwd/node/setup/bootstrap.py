@@ -1,6 +1,7 @@
-"""Bootstraps a cluster on its first run: creates single-voter groups, and proposes what `dwd init` saved.
+"""Bootstraps a cluster on its first run.
 
-Every step is idempotent. The encrypted bootstrap file is deleted once everything is committed.
+It creates the Raft groups with this node as their only voter. It then commits the initial state that `dwd init` saved
+in an encrypted bootstrap file, and deletes that file. Every step is idempotent.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ FOUNDED_AT_ONCE = 8
 
 
 async def create_initial_groups(host: Host, identity: Identity, bootstrap: Bootstrap, rng: Rng) -> None:
-    """Creates the control group and the shards, each with this node as its only voter. Idempotent."""
+    """Creates the control Raft group and the metadata shards, each with this node as its only voter. Idempotent."""
     present = set(host.groups())
     missing = [group for group in _list_initial_groups(bootstrap) if group not in present]
     await _for_each(missing, lambda group: host.bootstrap(group, _make_single_voter_config(identity, rng)))
@@ -132,9 +133,10 @@ async def propose_cluster(
 
 
 async def _create_first_operator(meta: MetaClient, setting: SetSetting, deadline: float) -> None:
-    """Stores the setting that describes the first operator. Raising the control group's version creates that operator.
+    """Stores the setting that describes the first operator.
 
-    Does nothing if an interrupted run already raised the version that far, because the setting was read then.
+    The control group reads the setting and creates the operator when it is upgraded to `VERSION`. If an interrupted run
+    has already made that upgrade, this function does nothing.
     """
     if meta.version(CONTROL_GROUP) < VERSION:
         await meta.control(setting, deadline=deadline)

@@ -1,4 +1,7 @@
-"""Keeps release 1.2's constants importable that list what a backup saves. The features now declare their values."""
+"""Keeps names from release 1.2 importable. They describe which tables and records a backup saves.
+
+Their values are collected from the declarations of the features.
+"""
 
 import dwd.node.features  # noqa: F401 - it registers the kinds
 from dwd.features.backup import saved_kinds

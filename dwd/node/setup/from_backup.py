@@ -53,7 +53,10 @@ async def _read_repository_secret(location: str, identity: Identity, spec: Resto
 
 
 def _make_remote() -> SavedRemote:
-    """Builds a remote from this machine's AWS settings, so that every node can reach the backup's S3 server."""
+    """Returns the address and keys of the backup's S3 server, from this machine's AWS settings.
+
+    They are saved with the restore request, so that every node can reach that server.
+    """
     profile, server, _ = read_aws_config()
     keys, bundle = read_host_credentials(profile), os.environ.get("AWS_CA_BUNDLE")
     authority = read_keys(Path(bundle)) if bundle and not server.endpoint.startswith("http://") else b""

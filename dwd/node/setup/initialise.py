@@ -1,8 +1,8 @@
 """`dwd init`: creates a new cluster on its first node.
 
 It generates the cluster ID, the CA, the cluster's keys, the first operator and the first access key. It saves them in
-an encrypted file, and neither needs nor starts a daemon. The first `dwd run` creates the control group and commits them
-to it.
+an encrypted file, and neither needs nor starts a daemon. The first `dwd run` commits them to the control group, a Raft
+group for cluster-wide state that it creates.
 """
 
 from __future__ import annotations
@@ -138,7 +138,7 @@ def initialise(
 
 
 def load_bootstrap(paths: Paths, identity: Identity) -> Bootstrap | None:
-    """Reads the state that remains to be proposed, or returns None after the bootstrap. Raises Corrupt."""
+    """Reads the initial state that `dwd init` saved, or returns None once it has been committed. Raises Corrupt."""
     if not portable.exists(paths.bootstrap):
         return None
     try:

@@ -93,7 +93,7 @@ async def _run_dwctl(*arguments: str) -> int:
 async def _set_key(context: AdminContext, folder: Path, key: AccessKey) -> None:
     """Creates the requested access key, and deletes the key that the environment specified at an earlier start.
 
-    A key's ID is recorded before the key is created, so no old key is ever missed.
+    A key's ID is saved to a file before the key is created. A later start can then find the key, even after a crash.
     """
     own_ids = {row.access_key for row in (await users.read_user(context, FIRST_USER)).keys}
     is_current = False

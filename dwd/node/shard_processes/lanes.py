@@ -1,6 +1,7 @@
-"""Reserves threads for applying the Raft logs of the control group and the audit group.
+"""Reserves threads for applying the logs of two Raft groups: the control group and the audit group.
 
-The other groups share threads that wait for shard processes. One hung process may block all of those threads.
+All other groups share a pool of threads, which pass log entries to child processes (shard processes) and wait for them.
+One hung process may block that whole pool.
 """
 
 from __future__ import annotations

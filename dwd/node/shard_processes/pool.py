@@ -1,4 +1,7 @@
-"""Starts and supervises a node's shard processes, and assigns each shard to the process with the fewest shards."""
+"""Starts and supervises the shard processes, which are child processes that apply the Raft logs of metadata shards.
+
+Each shard is assigned to the process with the fewest shards.
+"""
 
 from __future__ import annotations
 

@@ -52,10 +52,9 @@ async def activate(
 ) -> bool:
     """Activates a release, and returns whether that release is now serving.
 
-    If no supervisor is running, only the link to the active release changes.
-
-    Raises NotFound, or Unavailable if the node rolled back. Without `force`, raises SafetyRefused for faults or a
-    skipped series.
+    If no supervisor is running, only the link to the active release changes. Raises NotFound, or Unavailable if the
+    node rolled back. Without `force`, raises SafetyRefused if the release cannot run on this node, or if the upgrade
+    would skip a release series.
     """
     paths = paths_of(settings)
     link = ActiveLink(paths.slot, release_dir)
@@ -95,9 +94,9 @@ async def _require_runnable(
 
 
 def _require_adjacent_series(series: Series, paths: Paths) -> None:
-    """Checks that the release series `series` can run beside the cluster's finalized series.
+    """Raises SafetyRefused unless `series` is the cluster's finalized release series, or the next one.
 
-    Other nodes may still be running the finalized series. Raises SafetyRefused.
+    The finalized series is the last one to which an upgrade was completed. Other nodes may still be running it.
     """
     files = OsFiles()
     finalized = read_marker(files, paths.data_marker).series if files.exists(paths.data_marker) else series.name

@@ -23,10 +23,10 @@ def make_examiner(config: Path | None, release_dir: ReleaseDirectory, paths: Pat
 
 
 def find_port_conflicts(config: Path | None) -> list[Fault]:
-    """Returns the settings that clash with the supervisor's port.
+    """Returns the settings in the file `config` that clash with the supervisor's port.
 
-    The daemon does not report these, because it may run without a supervisor. All other checks are left to the daemon,
-    because the file may be written for another release.
+    The daemon does not check for this, because it may run without a supervisor. No other setting is checked here,
+    because the file may be written for another release than the supervisor's.
     """
     try:
         settings, _, _ = load_with_faults(config, os.environ)

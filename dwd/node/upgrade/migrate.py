@@ -25,7 +25,7 @@ from dwd.runtime.os_files import OsFiles
 @frozen
 class Migrated:
     version: int
-    """The active version that the node's data has reached."""
+    """The cluster's active format version, as recorded in the node's data directory."""
     runs: list[Run]
     notes: list[str]
     applied: list[Applied]
@@ -33,7 +33,7 @@ class Migrated:
 
 
 def migrate_node(config: Path | None, env: Mapping[str, str], *, dry_run: bool) -> Migrated:
-    """Migrates the settings file and the stores, or only rehearses that with `dry_run`.
+    """Migrates the settings file, the device indexes and the metric history. `dry_run` tests this and changes nothing.
 
     Raises settings errors, NotFound (no data yet), VersionRefused or PermissionDenied.
     """
@@ -68,9 +68,9 @@ def migrate_node(config: Path | None, env: Mapping[str, str], *, dry_run: bool) 
 
 
 def _migrate_stores(settings: Settings, migrator: Migrator, marker: DataMarker) -> list[Run]:
-    """Migrates the stores under the data lock.
+    """Migrates the device indexes and the metric history while holding the lock on the data directory.
 
-    The lock keeps daemons and other migrations out, and ends with this process.
+    The lock keeps daemons and other migrations out. It is released even if this process dies.
     """
     paths, stores = paths_of(settings), list_migratable_stores(settings)
     claim = lock_data_dir(

@@ -1,7 +1,8 @@
-"""Runs offline migrations: forward before the daemon opens its stores, and backward after it has closed them.
+"""Runs offline migrations, which convert a node's local databases while they are closed.
 
-The backward run prepares for a rollback. The newer release must revert its migrations, because the earlier release does
-not know them.
+Migrations run forward before the daemon opens the databases, and backward after it has closed them. The backward run
+prepares for a rollback. The newer release must revert its own migrations, because the earlier release does not know
+them.
 """
 
 from __future__ import annotations

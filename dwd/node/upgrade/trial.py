@@ -45,7 +45,7 @@ from dwd.runtime.journal.segments import HEADER_BYTES
 ENTRIES_MAX = 10_000
 """How many log entries are tested per group, starting at its database's position."""
 VOLUMES_MAX = 8
-"""How many of each device's newest volumes are tested."""
+"""How many of each device's newest volumes (the files that hold fragments) are tested."""
 FRAGMENTS_A_VOLUME = 16
 _DATA = "node.data_dir"
 _COUNTED = ("groups", "entries", "devices", "fragments")
@@ -187,9 +187,9 @@ class Trial:
         self._result.tried["devices"] += 1
 
     def _read_volume(self, path: Path, segment: int, journal: bytes, index: FragmentIndex) -> None:
-        """Decodes some fragment headers of a volume. Only an unknown format is a fault.
+        """Decodes some fragment headers of a volume file. Only an unknown format is a fault.
 
-        Compaction may remove the volume, and the scrubber handles corruption.
+        A missing file is ignored, because compaction may have removed it. Corruption is left to the scrubber.
         """
         places = index.list_in_volume(segment, 0, FRAGMENTS_A_VOLUME)
         with suppress(StorageFailed), closing(self._files.open(path, writable=False)) as volume:
