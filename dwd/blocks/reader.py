@@ -64,7 +64,7 @@ def locate_fragments(topology: Topology, block: StoredBlock) -> dict[int, Device
 
 
 def contradicts_row(head: FragmentHead, block: StoredBlock) -> bool:
-    """Returns whether a fragment's header contradicts the block's metadata row, as that of a stale fragment does."""
+    """Returns whether a fragment's header contradicts the block's metadata: it is stale, swapped or misplaced."""
     return (
         head.key.block != block.block
         or head.scheme != block.profile

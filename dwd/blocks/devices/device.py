@@ -335,7 +335,7 @@ class Device:
         return live_share_min(self.space.available, self.space.reserve)
 
     async def _check_health(self) -> None:
-        """Checks free space, dwd-device.json and writability, unless recently done. Fails the device on an error."""
+        """Checks space, dwd-device.json and writability, unless just done. On error, fails the device and raises."""
         now, before = self._clock.monotonic(), self._looked_at
         if now - before < LOOK_SECONDS:
             return
