@@ -1,6 +1,7 @@
-"""Reads the claims of a verified OIDC token, for roles and for single sign-on.
+"""Reads the claims of a verified OIDC token, for assuming IAM roles and for single sign-on.
 
-Source: OpenID Connect Core 1.0, section 5.1. Entra ID sends `xms_edov` in place of `email_verified`.
+Source: OpenID Connect Core 1.0, section 5.1. Microsoft Entra ID sends the claim `xms_edov` in place of
+`email_verified`.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ EMAIL_CLAIMS = ("email", "email_verified", "xms_edov")
 def read_claim(claims: Claims, name: str) -> tuple[str, ...]:
     """Returns the values of a claim, or of a path such as `realm_access.roles`, as text.
 
-    Omits JSON objects, strings that no policy could compare, and an unverified email address.
+    Omits JSON objects, strings that are too long or not printable, and an unverified email address.
     """
     if name == "email" and claims.get("email_verified", claims.get("xms_edov")) not in (True, "true", "True", "1"):
         return ()
@@ -53,8 +54,9 @@ def explain_missing(claims: Claims, name: str) -> str:
 
 
 def _follow_path(claims: Claims, path: str) -> object:
-    """Returns the value at a dotted path, or None. Names such as `kubernetes.io` contain dots, so the longest match
-    wins.
+    """Returns the value at a dotted path, or None.
+
+    A claim name such as `kubernetes.io` itself contains dots, so each step follows the longest name that matches.
     """
     while path not in claims:
         parents = [name for name, value in claims.items() if isinstance(value, dict) and path.startswith(f"{name}.")]

@@ -1,4 +1,4 @@
-"""Decides who gets a session, and issues it. This is the work behind the STS API."""
+"""Implements the STS API: checks whether a caller may get temporary credentials (a session), and issues them."""
 
 from __future__ import annotations
 

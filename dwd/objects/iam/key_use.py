@@ -17,8 +17,9 @@ from dwd.runtime.worker import Progress
 
 KIND = "key.used"
 RECORDS = 256
-"""The number of records into which access keys are hashed. It is fixed, so that keys cannot exhaust the control group's
-record limit.
+"""The number of stored records that hold the last-use times. A hash of the access key selects its record.
+
+The control Raft group stores only a limited number of records, so their number must not grow with the number of keys.
 """
 RESOLUTION_MS = 3_600_000
 KEYS_MAX = 100_000

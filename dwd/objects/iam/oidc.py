@@ -1,7 +1,7 @@
-"""Verifies the tokens of OpenID Connect providers, and keeps their public keys.
+"""Verifies the tokens of OpenID Connect providers, and caches their public keys.
 
-Invariants: only asymmetric algorithms are accepted, and only with a key that the provider has published for that use.
-No address in a token is ever fetched.
+Invariants: only asymmetric algorithms are accepted, and only with a key that the provider has published for signatures.
+A URL that appears in a token is never fetched.
 Source: OpenID Connect Core 1.0, section 3.1.3.7; Discovery 1.0, section 4; RFC 8725.
 """
 
@@ -36,7 +36,10 @@ long.
 KEEP_SECONDS = 3_600.0
 """How long the cached keys stay valid while the provider is unreachable."""
 RETRY_SECONDS = 10.0
-"""The minimum time between fetches of a provider's keys. It limits the requests that tokens with unknown keys cause."""
+"""The minimum time between fetches of a provider's keys.
+
+A token with an unknown key id triggers a fetch, so without this limit such tokens could flood the provider.
+"""
 LEEWAY_SECONDS = 60
 PROVIDERS_MAX = 100
 _EGRESS_POLICY = EgressPolicy(networks=PRIVATE)

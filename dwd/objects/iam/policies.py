@@ -1,7 +1,7 @@
-"""Collects a caller's policies from this node's copy of the control state.
+"""Collects the IAM policies that apply to a caller, from this node's copy of the cluster-wide metadata.
 
-Invariant: if a referenced policy or group cannot be read, every request is denied. The unreadable entry could contain
-any Deny statement.
+Invariant: if one of the caller's policies or groups is missing or unreadable, all of the caller's requests are denied.
+That policy or group might have contained a Deny statement.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Shortens a session's list of OIDC groups when the full list does not fit into a session token.
 
 Invariant: shortening never grants more access. The groups are chosen so that each existing policy condition on
-`jwt:groups` gives the same result as with the full list. The session records which conditions those were. If a request
-later meets any other condition on `jwt:groups`, it is denied (`Condition.is_satisfied`).
+`jwt:groups` gives the same result as with the full list. The session records which conditions those were. If a policy
+later tests `jwt:groups` with any other condition, the request is denied (`Condition.is_satisfied`).
 """
 
 from __future__ import annotations

@@ -34,7 +34,10 @@ TOKEN_CHARACTERS_MAX = 8_000
 """The maximum length of a token. It fits into the 8 KiB header line that proxies commonly accept."""
 _FORMAT = b"\x01"
 _REDUCED_FORMAT = b"\x02"
-"""The format byte of a token whose group list was shortened. dwd 1.2 refuses this format, as intended."""
+"""The format byte of a token whose list of OIDC groups was shortened to fit.
+
+dwd 1.2 does not know about shortened lists. The separate format byte makes it refuse such a token.
+"""
 _SALT_BYTES = 16
 _PLAIN_BYTES_MAX = MIB
 """The limit on a decompressed session. It exceeds what an STS request can carry."""
@@ -55,7 +58,9 @@ class Session:
     key_digest: str = ""
     role: str = ""
     generation: str = ""
-    """The role's generation, which changes when its sessions are revoked."""
+    """The role's `generation` attribute when the session was issued. Revoking the role's sessions changes that
+    attribute.
+    """
     provider: str = ""
     claims: tuple[tuple[str, tuple[str, ...]], ...] = ()
     issued_unix_ms: int = 0
@@ -91,9 +96,10 @@ class Issued:
 
 
 def compute_key_digest(secret: str, key: Attributes) -> str:
-    """Returns a digest of an access key's secret and generation.
+    """Returns a digest of an access key's secret and its `generation` attribute, which identifies one creation of the
+    key.
 
-    A recreated key gets a different digest, even if it has the same id and secret.
+    A key that is deleted and created again therefore gets a different digest, even with the same id and secret.
     """
     return hashlib.sha256((key.get(GENERATION, "") + secret).encode()).hexdigest()[:32]
 

@@ -1,4 +1,4 @@
-"""Walks through the stored policies, for checks that concern all of them."""
+"""Iterates over all stored policies: named IAM policies, policies of access keys, and bucket policies."""
 
 from __future__ import annotations
 

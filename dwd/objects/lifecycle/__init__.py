@@ -1,1 +1,4 @@
-"""Applies lifecycle rules: expiration, storage class transitions and aborted uploads. Work starts in `worker`."""
+"""Applies S3 lifecycle rules: expires objects, changes storage classes, and aborts incomplete uploads.
+
+The entry point is the `worker` module.
+"""

@@ -1,6 +1,7 @@
-"""Executes the lifecycle actions that were found due in one page of a bucket scan.
+"""Executes the lifecycle actions that one page of a bucket scan found to be due.
 
-An object may change after it was scanned, so the shard checks each version again when it applies the command.
+Each action is sent as a command to the metadata shard (a Raft group) that stores the object. The object may have
+changed since the scan, so the shard checks each version again when it applies the command.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
 
 MOVED_BYTES_MAX = 512 * 1024
-"""The maximum total size of the headers in one command."""
+"""The maximum total size of the object headers in one MoveVersions command, which changes storage classes."""
 
 _ACTIONS = metrics.counter(
     "dwd.lifecycle.actions",

@@ -1,4 +1,7 @@
-"""A dry run of a bucket's lifecycle rules: what they would do next, and why."""
+"""Performs a dry run of a bucket's lifecycle rules, and reports which actions they would take next.
+
+A pass is one complete lifecycle scan of a bucket in one metadata shard.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,7 @@ from dwd.objects.lifecycle.scanner import Page, Scanner
 from dwd.objects.lifecycle.worker import CURSOR
 
 SCANNED_MAX = 1_000_000
-"""The maximum number of rows that one preview scans."""
+"""The maximum number of object versions and uploads that one preview scans."""
 
 
 @frozen
@@ -45,7 +48,7 @@ class Plan:
 
 @frozen
 class PlannedAction:
-    """A future action on a version or an upload. `stays` means that a lock prevents it."""
+    """A future action on an object version or an upload. `stays` is true if Object Lock prevents the deletion."""
 
     key: str
     version: str
@@ -66,7 +69,7 @@ class Preview:
 
 
 async def read_lifecycle_plan(meta: MetaClient, bucket: str, *, deadline: float) -> Plan:
-    """Reads the current plan from the control group. Raises NotFound."""
+    """Reads the bucket's lifecycle rules and each shard's scan progress. Raises NotFound if there is no such bucket."""
     row = (await meta.read(GetBucket(name=bucket), deadline=deadline)).bucket
     if row is None:
         raise NotFound("objects.no_such_bucket", f"bucket {bucket} not found", hint="see `dwctl bucket list`")
@@ -102,7 +105,10 @@ async def preview(meta: MetaClient, clock: Clock, plan: Plan, *, limit: int, dea
 
 
 def _compute_next_pass_ms(now_ms: int, calendar: Calendar) -> int:
-    """Returns the next midnight, or one pass interval from now if days are shortened."""
+    """Returns when the next pass starts, which is normally the next midnight UTC.
+
+    If the setting `lifecycle.day_seconds` shortens the day, the result is one interval between passes from now.
+    """
     if calendar.day_ms == DAY_MS:
         return (now_ms // DAY_MS + 1) * DAY_MS
     return now_ms + calendar.day_ms // PASSES_A_DAY

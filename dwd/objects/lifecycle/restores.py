@@ -21,7 +21,7 @@ from dwd.runtime.worker import Progress
 
 PAGE = 100
 LOOK_SECONDS_MAX = 3600.0
-"""The longest time between scans of an unchanged shard that has restored copies."""
+"""The longest wait before a metadata shard with restored copies is scanned again, even if it has not changed."""
 
 
 class RestoreWorker:

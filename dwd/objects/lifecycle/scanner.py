@@ -39,7 +39,7 @@ class DueUpload:
 
 @frozen
 class Page:
-    """The actions due in the scanned rows. `behind` is the cursor from which the pass continues."""
+    """The actions that are due for one page of versions or uploads. `behind` is the cursor for the next page."""
 
     versions: tuple[DueVersion, ...] = ()
     uploads: tuple[DueUpload, ...] = ()

@@ -1,7 +1,8 @@
-"""Applies bucket lifecycle rules on the leader of each shard.
+"""Applies bucket lifecycle rules. Each node does so for the metadata shards (Raft groups) that it leads.
 
 Only buckets with rules are scanned. The scan cursor is saved in the shard every few seconds, so that the next leader
-resumes from it. Repeating an action is harmless (dwd.objects.lifecycle.executor).
+resumes from it. That leader may repeat some actions. This is harmless, because the shard checks each object version
+again before it changes it (dwd.objects.lifecycle.executor).
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ from dwd.runtime.worker import UNTIL_CHANGE, Progress
 CURSOR = "lifecycle"
 IDLE_SECONDS = 10.0
 NOTED_SECONDS = 10.0
-"""The checkpoint interval, which bounds the work repeated after a leader fails."""
+"""The interval at which the scan cursor is saved. It bounds the work that is repeated after a leader fails."""
 PAGES = 16
 """Pages scanned in one call of `work`, each from a different bucket or shard."""
 BUCKETS_A_PIECE = 50
@@ -80,13 +81,17 @@ class LifecycleWorker:
 
     @property
     def idle_seconds(self) -> float:
-        """The polling interval, which shrinks if lifecycle days are shortened."""
+        """The polling interval. It shrinks if the setting `lifecycle.day_seconds` shortens the day for a test."""
         day_ms = self._read_calendar().day_ms
         return IDLE_SECONDS if day_ms == DAY_MS else min(IDLE_SECONDS, day_ms / 1_000 / PASSES_A_DAY / 2)
 
     @property
     def quiet_seconds(self) -> float:
-        """How long the worker may sleep in an idle cluster: until a change, or 0 if any bucket has lifecycle rules."""
+        """How long the worker may sleep while the cluster is idle.
+
+        The value is 0 if any bucket has lifecycle rules. Otherwise the worker sleeps until something changes, for at
+        most UNTIL_CHANGE seconds.
+        """
         return 0.0 if self._meta.view.buckets_with_document(LIFECYCLE) else UNTIL_CHANGE
 
     async def work(self) -> Progress:

@@ -1,1 +1,1 @@
-"""Bucket notifications: sends object events to webhooks. Work starts in `worker`."""
+"""Implements bucket notifications, which send object events to webhooks. The entry point is the `worker` module."""

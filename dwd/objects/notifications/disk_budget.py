@@ -1,7 +1,8 @@
-"""Limits a shard's outbox, its queue of undelivered events, to what the disks of all its replicas can hold.
+"""Limits the size of each metadata shard's outbox, so that it fits on the disks of all replicas of the shard.
 
-If a node's disk could not hold its outboxes at their maximum size, the node reports its free space. The report is a
-record in the control group. Shard leaders read these records, and lower the size limits of their outboxes.
+An outbox is a queue of undelivered bucket notifications. If a node's disk could not hold its outboxes at their maximum
+size, the node stores a report of its free space in the control Raft group. Shard leaders read these reports, and lower
+the size limits of their outboxes.
 """
 
 from __future__ import annotations
@@ -21,9 +22,9 @@ from dwd.meta.records import Records
 
 KIND = "notifying.room"
 RESERVES = 2
-"""The disk space that outboxes leave free, as a multiple of the space that the node reserves on its disk.
+"""The disk space that outboxes must leave free, as a multiple of the node's disk reserve (`disk_reserve_bytes`).
 
-The margin is needed because audited requests fail once only the reserved space is left.
+Once only the reserve is left, requests that must be written to the audit log fail. Outboxes stop well before that.
 """
 DISK_BYTES_PER_BYTE = 2
 """The disk bytes needed per byte of events, allowing for partly empty SQLite pages."""

@@ -1,9 +1,9 @@
-"""Sends events to one webhook from the shards' change feeds.
+"""Sends bucket notifications to one webhook by reading the change feeds of the metadata shards.
 
-Events normally come from a shard's outbox, which is its queue of undelivered events. Release 1.1 had no outboxes, so
-changes made before a shard got its outbox are read from the change feed instead. The webhook has a cursor in each
-shard's feed. These events are less complete: the feed keeps only the latest state of a key, and nothing about the
-request.
+A change feed lists a shard's changed keys in log order, and the webhook has a cursor in each feed. Events normally come
+from the shard's outbox instead, which is its queue of undelivered events. Release 1.1 had no outboxes, so the feed
+supplies the changes made before a shard got its outbox. These events are less complete: the feed keeps only the latest
+state of a key, and nothing about the request.
 """
 
 from __future__ import annotations
@@ -34,9 +34,9 @@ from dwd.objects.notifications.webhook import Poster, Webhook
 PAGE = 200
 """The number of changes read and sent at a time."""
 KEPT_SECONDS = 60.0
-"""The longest interval between cursor saves, even if no rule matched.
+"""The longest time for which a cursor that has advanced stays unsaved, even if no event was sent.
 
-A shard's feed forgets old deletions. A saved cursor that is older than those would look like lost events.
+A shard's feed forgets old deletions. If the saved cursor fell behind them, the sender would wrongly report lost events.
 """
 
 _log = structlog.get_logger("dwd.notifying")
@@ -52,7 +52,10 @@ class _FeedCursor:
     changed.
     """
     latest: Stamp
-    """The newest timestamp processed. In a backlog, older writes may follow if their metadata changed later."""
+    """The newest write timestamp read so far. It becomes `stamp` only when the sender reaches the end of the feed.
+
+    Until then, an older write may still follow, because a metadata change moves a write to the end of the feed.
+    """
     kept: LogIndex
     kept_at: float
     """When the index `kept` was saved in the shard, on the monotonic clock."""
@@ -198,7 +201,8 @@ def _decode_cursor(value: bytes) -> tuple[LogIndex, Stamp]:
 def _is_due(change: Change, delivered: Stamp, recorded: Subscription | None) -> bool:
     """Returns whether the change must be sent from the feed.
 
-    Skips header updates of writes stamped up to `delivered`, and changes that the outbox has recorded.
+    A change that the outbox has recorded is skipped. So is a write whose timestamp is at most `delivered`: it was
+    already sent, and reappears only because its metadata changed.
     """
     if recorded is not None and change.changed > recorded.since_index and change.stamp > recorded.since_stamp:
         return False

@@ -1,8 +1,8 @@
-"""Maintains the outboxes (queues of undelivered events) of the shards that this node leads.
+"""Maintains the outboxes of the metadata shards that this node leads. An outbox queues undelivered bucket events.
 
-It enforces their size limits, and keeps each shard's copy of the notification rules up to date. Normally, the request
-that changes the rules also sends them to the shards. This worker catches the other cases: an upgrade, a restore, or a
-request that failed halfway.
+The worker enforces the size limits of the outboxes, and keeps each shard's copy of the notification rules up to date.
+Normally, the request that changes the rules also sends them to the shards. This worker covers the other cases: an
+upgrade, a restore, or a request that failed halfway.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from dwd.runtime.turns import run_in_steps
 from dwd.runtime.worker import Progress
 
 OUTBOX_BYTES_MIN = 16 * MIB
-"""The minimum size limit of an outbox when a disk is full. It ensures that a webhook that keeps up loses no events."""
+"""The size that an outbox may reach even if the disk is full. A webhook that keeps up therefore loses no events."""
 LOOK_SECONDS, REST_SECONDS = 2.0, 60.0
 BUCKETS_A_PIECE = 50
 
@@ -52,7 +52,9 @@ _log = structlog.get_logger("dwd.notifying")
 class _Comparison(NamedTuple):
     """Records that a shard's notification rules were up to date at log index `position`.
 
-    `buckets` is compared by identity, because it is replaced whenever a bucket changes.
+    `buckets` is this node's list of the buckets that have rules. The list object is replaced whenever a bucket changes,
+    so an identity check detects changes. After the monotonic time `until`, a new log index also triggers a new
+    comparison.
     """
 
     buckets: Sequence[str]

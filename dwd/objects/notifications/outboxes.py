@@ -1,4 +1,7 @@
-"""Reads the event queues of the shards that this node leads."""
+"""Reads the outboxes of the metadata shards that this node leads.
+
+An outbox holds a shard's undelivered bucket notifications, in one queue for each bucket and webhook.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,10 @@ _log = structlog.get_logger("dwd.notifying")
 
 
 class Outboxes:
-    """Caches each shard's event queues until the shard changes, so that idle shards can hibernate."""
+    """Reads each shard's event queues, and caches them until the shard changes.
+
+    Without the cache, the periodic reads would keep the Raft group of an idle shard from hibernating.
+    """
 
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock
@@ -55,7 +61,7 @@ class Outboxes:
 
 
 async def read_subscriptions(meta: MetaClient, group: GroupId, *, deadline: float) -> dict[str, Subscription]:
-    """Returns the shard's subscriptions by bucket."""
+    """Returns, by bucket, the shard's record of which notification rules it applies to that bucket."""
     by_bucket: dict[str, Subscription] = {}
     while True:
         page = await meta.read_group(group, ListSubscriptions(after=next(reversed(by_bucket), "")), deadline=deadline)

@@ -1,8 +1,10 @@
-"""Delivers events to one webhook from the shards that this node leads.
+"""Delivers bucket notifications to one webhook from the metadata shards that this node leads.
 
-Invariant: a message starts at the head of its queue, and events are removed only after the webhook has accepted them.
-The events of a key therefore first arrive in order, even if the shard's leader changes. A message may be delivered
-twice.
+Each shard queues the webhook's events by bucket. A message is one HTTP request with a batch of events from one queue.
+
+Invariant: a message starts at the head of its queue, and events are removed only after the webhook has accepted them. A
+message may be delivered twice. Apart from such duplicates, the events of a key arrive in order, even if the shard's
+leader changes.
 """
 
 from __future__ import annotations
@@ -34,9 +36,10 @@ TURN_SECONDS = 5.0
 SMALLER_SECONDS = 300.0
 """How long smaller messages are sent after an HTTP 413 response."""
 SKEW_MS_MAX = 60_000
-"""The allowed clock skew between the control group, which timestamps buckets, and shards, which timestamp events.
+"""The allowed clock skew when an event's timestamp is compared with its bucket's creation time.
 
-Timestamps that are closer than this do not prove which came first.
+A shard timestamps the event, but the control Raft group timestamps the bucket. If the two timestamps are closer than
+this, they do not prove which came first.
 """
 _REFUSALS = frozenset({400, 403, 409, 413, 422, 500})
 """The HTTP statuses that pause only one queue instead of the whole webhook, because a single event may cause them."""
@@ -45,13 +48,13 @@ Queue = tuple[GroupId, str]
 """Identifies one of a webhook's event queues by shard and bucket name."""
 
 _FEED = ""
-"""The placeholder bucket name that represents a shard's change feed in a `Queue`."""
+"""The placeholder bucket name with which a `Queue` refers to a shard's change feed (see `feed_sender`)."""
 _log = structlog.get_logger("dwd.notifying")
 
 
 @dataclass(slots=True, kw_only=True)
 class WebhookDestination(Destination):
-    """The backoff state of a webhook or one of its queues. Changing the webhook's remote ends the backoff."""
+    """The backoff state of a webhook or one of its queues. Changing the webhook's configuration ends the backoff."""
 
     webhook: Webhook | None = None
 
@@ -99,9 +102,10 @@ class Sender:
         return more
 
     async def discard_unwanted(self, queues: Collection[Queue], *, remote_exists: bool) -> None:
-        """Empties a failing webhook's queues if their bucket's rules no longer use it.
+        """Empties a failing webhook's queues for the buckets whose rules no longer use the webhook.
 
-        The events of a deleted bucket are kept while the remote exists, even if the bucket's name is reused.
+        `remote_exists` says whether the webhook is still configured. While it is, the events of a deleted bucket are
+        kept, even if the bucket's name is reused.
         """
         for group, bucket in queues:
             if await self._is_wanted(group, bucket, remote_exists=remote_exists):

@@ -1,4 +1,7 @@
-"""Posts to webhooks with short timeouts and bounded responses. Requests are signed if the remote has a key."""
+"""Posts to webhooks, with a short timeout and a limit on the response size.
+
+If the webhook has a secret, each request is signed with an HMAC.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,7 @@ SECONDS = 10.0
 REACH = EgressPolicy(networks=PRIVATE)
 """The networks that webhook requests may reach.
 
-Private networks are allowed, because an admin registers each remote and it is usually on site.
+Private networks are allowed, because an administrator registers each webhook, and most webhooks are on site.
 """
 SIGNATURE = "X-Dwd-Signature-256"
 """The header that holds `sha256=` followed by the body's HMAC in hex."""

@@ -1,4 +1,7 @@
-"""Delivers events from the shards that this node leads. A slow or failing webhook does not delay the others."""
+"""Delivers bucket notifications to webhooks, from the metadata shards that this node leads.
+
+A slow or failing webhook does not delay the others.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,7 @@ from dwd.runtime.turns import run_in_steps
 from dwd.runtime.worker import Progress
 
 WEBHOOKS_AT_ONCE = 16
-"""The limit on concurrent deliveries. Webhooks that have failed use a separate pool of the same size."""
+"""The limit on concurrent deliveries to healthy webhooks. Failing webhooks have a separate limit of the same size."""
 BUCKETS_A_PIECE = 50
 LOOK_SECONDS, REST_SECONDS = 1.0, 60.0
 
@@ -70,8 +73,9 @@ class NotifyWorker:
 
     @property
     def idle_seconds(self) -> float:
-        """The polling interval. It is long while there are no rules or events, because a change to the control state
-        wakes the worker.
+        """The polling interval, which is long while there are no notification rules and no queued events.
+
+        New rules are still noticed promptly, because a change to the cluster-wide metadata wakes the worker.
         """
         return LOOK_SECONDS if self._rules[1] or self._queues else REST_SECONDS
 

@@ -50,7 +50,7 @@ from dwd.runtime.turns import run_in_steps
 
 PARTS_MAX = 10_000
 _FOLDER_CHARACTERS_MAX = 240
-"""The longest prefix for the test object of feature detection. It keeps the object's key within 1,024 bytes."""
+"""The longest key prefix for the object that tests a server's features. Its key must fit into 1,024 bytes."""
 _WITH_CHECKSUM: Mapping[str, str] = {"x-amz-checksum-mode": "ENABLED"}
 
 

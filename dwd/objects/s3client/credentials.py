@@ -1,4 +1,4 @@
-"""Provides the credentials that sign requests."""
+"""Provides the credentials with which this node signs its requests to other S3 servers."""
 
 from __future__ import annotations
 

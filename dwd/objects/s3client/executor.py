@@ -34,7 +34,7 @@ from dwd.runtime.silence import record_progress
 ANSWER_BYTES_MAX = 16 * MIB
 """The response size limit. A page of 1,000 keys of 1,024 bytes takes 3 MiB when every byte is encoded."""
 SLOW_PHASES = 30
-"""The timeout multiplier for reading the response to a slow request."""
+"""The factor by which the read timeout grows for a request with the `slow` flag, such as completing an upload."""
 DETOURS_MAX = 2
 """How many times a request may be resent with a corrected region or renewed credentials."""
 

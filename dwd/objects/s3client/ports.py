@@ -44,7 +44,10 @@ class Undeleted:
 
 @runtime_checkable
 class KnowsMd5(Protocol):
-    """An upload body that provides its MD5 in advance. Other bodies are buffered in memory to compute it for HTTP."""
+    """An upload body that provides its MD5 in advance, for the Content-MD5 header.
+
+    Any other body must be buffered in memory to compute its MD5 before it is sent.
+    """
 
     async def md5(self) -> bytes: ...
 
@@ -104,9 +107,10 @@ class RemoteBucket(Protocol):
         ...
 
     async def open(self, key: str, *, etag: str = "", wanted: ByteRange | None = None) -> RemoteReader:
-        """Opens the object, which must match `etag` if given. With the range `wanted`, its `info` may lack tags.
+        """Opens the object for reading. If `etag` is given, the object must match it.
 
-        Raises NotFound, and Conflict remote.changed or remote.archived.
+        If only the byte range `wanted` is read, the reader's `info` may lack the tags. Raises NotFound, and Conflict
+        remote.changed or remote.archived.
         """
         ...
 

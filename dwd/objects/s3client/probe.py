@@ -26,7 +26,7 @@ _OTHER_ETAG = "0" * 32
 
 
 class FeatureStore(Protocol):
-    """Keeps the result of one bucket's probe. `lock` is held during the probe."""
+    """Stores which optional S3 features were detected for one bucket. `lock` is held while the detection runs."""
 
     lock: asyncio.Lock
 

@@ -1,7 +1,8 @@
 """Times out a request that stalls before its response headers arrive.
 
-Hazard: on a slow link, the TLS and TCP buffers can hold minutes of an upload. A blocked write, or a late response after
-the last write, therefore does not prove a stall. Progress is measured by the bytes that the server has acknowledged.
+Hazard: on a slow link, the TLS and TCP buffers can hold minutes of an upload. A write may then block, or the response
+may come long after the last write, although data is still flowing. The timer therefore measures progress by the bytes
+that the server has acknowledged over TCP.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Pools HTTP connections to one S3 server, and translates connection failures into dwd errors.
 
-Hazard: aiohttp would unpack a body with Content-Encoding: gzip, follow redirects unsigned, and normalize paths: all
-three are turned off.
+Hazard: by default, aiohttp decompresses a body with Content-Encoding: gzip, follows redirects without signing the new
+request, and normalizes URL paths. This module turns off all three.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Streams an upload's body: counts and hashes it, and keeps its errors apart from those of the connection."""
+"""Streams the body of an upload to another S3 server, and verifies its length and MD5.
+
+If the body itself raises an error, that error is kept, so that it is not mistaken for a connection failure.
+"""
 
 from __future__ import annotations
 

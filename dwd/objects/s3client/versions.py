@@ -1,4 +1,4 @@
-"""Lists and reads the versions in a bucket of another server."""
+"""Lists and reads the object versions in a bucket on another S3 server."""
 
 from __future__ import annotations
 
@@ -38,7 +38,10 @@ class HttpVersions:
         return self.bucket.with_version(version.version)
 
     async def require_visible_locks(self, version: ListedVersion) -> None:
-        """Raises PermissionDenied if the credentials may not read locks: HEAD and GET would silently omit them."""
+        """Raises PermissionDenied if the credentials may not read the version's retention or legal hold.
+
+        Without that permission, HEAD and GET silently omit both, so a locked version would look unlocked.
+        """
         for resource in ("retention", "legal-hold"):
             query = ((resource, ""), ("versionId", version.version))
             try:

@@ -1,4 +1,4 @@
-"""Defines the setting that shortens a lifecycle day, so that drills and tests need not wait."""
+"""Defines the setting that shortens a day in lifecycle rules, so that tests need not wait for real days."""
 
 from __future__ import annotations
 
@@ -27,6 +27,6 @@ DAY: Setting[int | None] = Setting(
 
 
 def calendar_of(stored: Stored) -> Calendar:
-    """Returns the calendar that lifecycle rules use."""
+    """Returns the calendar that lifecycle rules use: real days, or the shorter days that the DAY setting specifies."""
     seconds = DAY.effective_value(stored)
     return REAL_DAYS if seconds is None else Calendar(day_ms=seconds * 1_000)

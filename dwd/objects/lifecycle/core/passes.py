@@ -20,14 +20,15 @@ from dwd.objects.core.lifecycle_actions import Calendar
 from dwd.objects.core.lifecycle_rules import Rule, Rules, When
 
 PASSES_A_DAY = 5
-"""The number of passes per day when a drill has shortened the lifecycle day. Such a day has no midnight at which to
-scan.
+"""The number of passes per day if the setting `lifecycle.day_seconds` has shortened the day for a test.
+
+A shortened day has no midnight, so passes start at equal intervals instead.
 """
 DIGEST_CHARACTERS = 16
 
 
 class Part(Enum):
-    """The kind of rows that a scan range covers."""
+    """The kind of metadata rows that a scan range covers: objects, object versions or multipart uploads."""
 
     SINGLE = "single"
     """Objects that have no other versions."""
@@ -38,7 +39,10 @@ class Part(Enum):
 
 @frozen
 class Stretch:
-    """A scan range: rows of one kind under a prefix. Rows newer than `before_ms` are not due."""
+    """A scan range: the metadata rows of one kind under a key prefix.
+
+    No action is due for a row that is newer than `before_ms`.
+    """
 
     part: Part
     prefix: str
@@ -103,9 +107,10 @@ def plan_scan_ranges(rules: Rules, as_of_ms: int, calendar: Calendar) -> tuple[S
 
 
 def build_tag_filters(rules: Rules, stretch: Stretch, as_of_ms: int, calendar: Calendar) -> tuple[bytes, ...]:
-    """Returns tag patterns that prefilter the scan range, one for each rule that applies to it.
+    """Returns byte patterns of object tags, with which the shard can skip objects that match no rule.
 
-    The result is empty if any such rule has no tag filter.
+    Each rule that applies to the scan range contributes the pattern of its first tag. If one of these rules has no tag
+    filter, no object may be skipped, and the result is empty.
     """
     tags = [
         rule.filter.tags

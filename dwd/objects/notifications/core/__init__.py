@@ -1,1 +1,1 @@
-"""Rules and records of notifications, without I/O."""
+"""Builds the JSON messages of bucket notifications, without I/O."""
