@@ -1,4 +1,4 @@
-"""Rejects invalid commands before they enter a Raft log, where no replica could apply them."""
+"""Rejects invalid commands before they enter a Raft log, where they would stop every replica."""
 
 from __future__ import annotations
 

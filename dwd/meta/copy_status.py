@@ -1,4 +1,7 @@
-"""Reports how outdated the copy of the metadata on this node's devices is (`dwd.node.metadata_copy`)."""
+"""Reports the lag of the metadata copy that this node keeps on its data devices.
+
+`dwd.node.metadata_copy` maintains that copy.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,7 @@ LAG = gauge(
 
 @dataclass(slots=True)
 class CopyStatus:
-    """The state of the metadata copy, which the worker updates in place."""
+    """The state of the metadata copy. The worker that maintains the copy updates these fields in place."""
 
     clock: Clock
     complete_at: float | None = None

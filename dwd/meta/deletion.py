@@ -1,7 +1,7 @@
 """Deletes a bucket in steps, and undoes those steps if the deletion is refused.
 
-First the control group marks the bucket as DELETING. Then every shard that may hold the bucket's keys is sealed, which
-means that it rejects writes to the bucket. If all those shards are empty, the control group removes the bucket. A
+First the control Raft group marks the bucket as DELETING. Then every shard that may hold the bucket's keys is sealed,
+which means that it rejects writes to the bucket. If all those shards are empty, the control group removes the bucket. A
 bucket that clearly holds objects is refused before any shard is sealed.
 
 Every step can be repeated, so the next attempt completes or undoes an interrupted deletion. Each attempt has its own
@@ -9,10 +9,11 @@ epoch number, so a delayed step of an older attempt changes nothing.
 
 Other packages take part through two kinds of hooks. They run whether a client, a background worker or another region
 deletes the bucket. An error from either kind undoes the deletion.
+
 * `checks` may refuse the deletion. They run once before it begins, and again after the bucket is marked DELETING. Only
-  the second run is safe from races. Work that conflicts with a deletion first registers itself in the control group,
-  and then waits while the bucket is DELETING. So either the checks see that work, or the work sees how the deletion
-  ended.
+  the second run is safe from races. An operation that conflicts with a deletion must first register itself in the
+  control group, and then wait while the bucket is DELETING. If it registers before the second run, the checks see it.
+  Otherwise it sees the DELETING state, and waits for the outcome.
 * `finalizers` run once the bucket is sealed and empty.
 """
 

@@ -1,4 +1,7 @@
-"""Adds events to the cluster history explicitly, for cases where no other control group command records them."""
+"""Adds an event to the cluster's event history, which the control Raft group stores.
+
+Use it for events that no other command records as a side effect.
+"""
 
 from __future__ import annotations
 
@@ -19,9 +22,9 @@ class Proposing(Protocol):
 
 
 async def record(meta: Proposing, event: RecordEvent, *, deadline: float, fence: Fence | None = None) -> None:
-    """Adds the event to the cluster history. Raises proposal errors.
+    """Adds the event to the cluster history. Raises whatever `meta.control` raises.
 
-    Does nothing if the control group's active version is too old to have a history.
+    Does nothing if the control group has not yet been upgraded to a version that keeps a history.
     """
     try:
         _ = await meta.control(event, deadline=deadline, fence=fence)

@@ -1,4 +1,4 @@
-"""Bounds the staleness of this node's control group replica, which authentication relies on.
+"""Bounds the staleness of this node's replica of the control Raft group, from which authentication reads credentials.
 
 Every CONFIRM_SECONDS, the node confirms the replica with a linearizable read of the control group. When the read
 returns, the replica has applied everything that was committed before the read began. The replica is then trusted for
@@ -26,7 +26,7 @@ from dwd.raft.status import GroupStatus
 from dwd.runtime.pulse import get_pulse
 
 FRESHNESS_SECONDS = 5.0
-"""The maximum time until every node enforces a revocation."""
+"""How long a confirmed replica is trusted. Every node enforces a credential's revocation within this time."""
 CONFIRM_SECONDS = 1.0
 """The interval between confirmations, unless a caller is waiting for one."""
 QUIET_PULSES = 2
@@ -102,8 +102,9 @@ class Freshness:
     async def ensure(self) -> None:
         """Waits for a stale replica to be confirmed current. Raises Unavailable meta.control_stale if it stays stale.
 
-        Without a leader, this waits at most WAIT_SECONDS. The host batches concurrent confirmations. Just after a
-        failed wait, callers fail immediately unless there is a leader again.
+        Without a leader, this waits at most WAIT_SECONDS, or until the startup grace period ends. Just after a failed
+        wait, callers fail immediately unless there is a leader again. The Raft host combines the reads of concurrent
+        callers.
         """
         now = self._clock.monotonic()
         deadline = now + WAIT_SECONDS

@@ -35,9 +35,9 @@ class IdleGroups:
     def seconds_until_recheck(
         self, groups: Iterable[GroupId], position: Callable[[GroupId], LogIndex], now: float
     ) -> float:
-        """Returns the seconds until the first of the groups must be checked again, or 0 if any is not idle now.
+        """Returns the seconds until the earliest idle record of `groups` expires, or 0 if any group is not idle now.
 
-        `position` returns a group's applied index. A group that changes must be checked sooner.
+        `position` returns a group's applied index. If a group changes meanwhile, the caller must check it sooner.
         """
         ends = (self._known[group][1] if self.is_idle(group, position(group), now) else now for group in groups)
         return min(ends, default=ALWAYS) - now

@@ -1,4 +1,4 @@
-"""Reports the groups that this node leads and their eligible successors, for leader balancing."""
+"""Reports the Raft groups that this node leads, and the nodes that could take over each one, for leader balancing."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class Leaderships(Protocol):
 
 
 def get_local_leaderships(host: LeadingHost) -> Leading:
-    """Returns the groups that this node leads. It reads only memory, so it wakes no group."""
+    """Returns the groups that this node leads. It reads only memory, so idle groups stay in hibernation."""
     groups = []
     for group in host.groups():
         if not host.leads(group):

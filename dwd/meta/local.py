@@ -87,9 +87,10 @@ class LocalGroups:
 
 
 def _require_outcome(group: GroupId, result: object) -> Outcome | bytes:
-    """Validates and returns a command's result. The result is still encoded if a shard process applied the command.
+    """Validates and returns a command's result. The result is still encoded if a separate process applied the command.
 
-    Raises OutcomeUnknown if that process ended and the result was lost. A retry then reads the result from the session.
+    Raises OutcomeUnknown if that process ended and the result was lost. A retry then gets the result that the Raft
+    client session has stored.
     """
     if not isinstance(result, (bytes, Receipt, DwError)):
         raise InvariantViolation("a command must produce a receipt or an error", group=group)

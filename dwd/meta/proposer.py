@@ -103,12 +103,13 @@ class Proposer:
     ) -> Receipt:
         """Proposes the command and returns its receipt.
 
-        Raises the command's refusal, whatever `Router.propose` raises, or Conflict if a member may not support the
-        command yet. WrongShard means that the group is closed and did not apply the command.
+        Raises the error with which the group rejects the command, and whatever `Router.propose` raises. Raises Conflict
+        if a member may not support the command yet. WrongShard means that the shard was closed by a split or merge, and
+        did not apply the command.
 
-        `owner` returns the shard that now owns the command's key. Child shards inherit sessions, so they know whether
-        their parent applied the command before closing. `seen_version` is an active version that the group has reported
-        to the caller.
+        `owner` returns the shard that now owns the command's key. If `group` closes while the outcome is unknown, the
+        command is resent there. That shard has inherited the sessions, so it does not apply the command twice.
+        `seen_version` is a version that the group has already reported to the caller as being in use.
         """
         require_version(command, max(self._known_to(group), seen_version), once=once is not None)
         self._admit(group, command)

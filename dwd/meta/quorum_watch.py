@@ -16,7 +16,7 @@ AGAIN_SECONDS = 0.25
 
 
 async def wait_for_quorum_loss(meta: MetaClient, clock: Clock) -> None:
-    """Returns once a linearizable read of the control group fails, for example when the whole cluster stops."""
+    """Returns once a linearizable read of the control Raft group fails, for example when the whole cluster stops."""
     with suppress(DwError):
         while True:
             with suppress(Busy):  # a node under load has the most requests to lose

@@ -1,4 +1,4 @@
-"""Stores named values of one type in the control group, as JSON.
+"""Stores named values of one type as JSON in the control group, which is the Raft group for cluster-wide state.
 
 Hazard: a record may be read by another release than the one that wrote it. A stored type may therefore only gain
 fields, and each new field needs a default.
@@ -58,8 +58,8 @@ class Kept(Generic[V]):
 class Records(Generic[V]):
     """Reads and writes the records of one kind. Reads are linearizable. Every call may raise proposal or query errors.
 
-    A job passes its `fence`, so that a runner which lost its lease changes nothing. Only records with secrets need a
-    `ring`.
+    A background job passes its fencing token as `fence`, so that its writes fail once it has lost its lease. `ring` is
+    the keyring that encrypts secrets. Only records with secrets need it.
     """
 
     def __init__(
@@ -82,7 +82,8 @@ class Records(Generic[V]):
             yield self._decode_record(row)
 
     def read_local(self, copy: RecordCopy, prefix: str = "") -> tuple[Kept[V], ...]:
-        """Returns the records in the local replica, which may be stale. This needs no quorum and wakes no group.
+        """Returns the records in the local replica, which may be stale. This needs no quorum, and sends no Raft
+        messages.
 
         Use it only for kinds that fit in one page: 1,000 records and 512 KiB.
         """

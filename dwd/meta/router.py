@@ -84,9 +84,11 @@ class Router:
     async def propose(self, group: GroupId, payload: bytes, *, deadline: float) -> tuple[Outcome, bool]:
         """Proposes to the leader. Returns the outcome, and whether an earlier attempt may also have been applied.
 
-        Only the client session can tell whether the earlier attempt was applied. Raises OutcomeUnknown, Busy,
-        Unavailable or DeadlineExceeded. The last two mean that nothing changed. Once an attempt may have been applied,
-        refusals such as Busy are retried, because raising them would imply that nothing changed.
+        Only the Raft client session can tell whether the earlier attempt was applied. Raises OutcomeUnknown, Busy,
+        Unavailable or DeadlineExceeded. The last two mean that nothing changed.
+
+        Once an attempt may have been applied, errors such as Busy are retried. Raising them would wrongly tell the
+        caller that nothing changed.
         """
         ambiguous = False
         attempts = _Attempts()

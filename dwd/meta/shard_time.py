@@ -15,10 +15,10 @@ from dwd.meta.core.shard.commands import TrimTombstones
 from dwd.runtime.concurrency import map_concurrent
 
 PROVEN_SHARE = 0.75
-"""The fraction of the grace period for orphaned blocks that must have passed, by a shard's Raft log timestamps.
+"""The fraction of the grace period that must have passed, in each shard's time, before an orphaned block is deleted.
 
-By then, the shard can no longer accept the block: it refuses blocks older than half of the period. The margin above one
-half allows for the writers' clock skew.
+A shard refuses references to blocks older than half of the grace period. The margin above one half allows for the
+writers' clock skew.
 """
 _NO_CHANGE = TrimTombstones(before=Stamp(0), limit=1)
 

@@ -1,7 +1,8 @@
-"""Checks this node's replicas for corruption: reports their state hashes, quarantines them, and keeps scan results.
+"""Tracks corruption in this node's metadata replicas.
 
-Every call names a replica ID as well as its group. If that replica has since been replaced, the call does not affect
-the new replica.
+It reports their state hashes, quarantines corrupt replicas, and keeps the results of scans. Calls from other nodes name
+a replica ID as well as its Raft group. If that replica has since been replaced, the call does not affect the new
+replica.
 """
 
 from __future__ import annotations

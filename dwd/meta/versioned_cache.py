@@ -1,4 +1,4 @@
-"""Caches reads of the control group until the data behind them changes."""
+"""Caches values read from the control Raft group until the underlying data changes."""
 
 from __future__ import annotations
 

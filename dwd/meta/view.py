@@ -1,4 +1,4 @@
-"""Reads this node's copy of the control group for authentication, routing and placement. The copy may be stale.
+"""Reads this node's possibly stale copy of the control Raft group, for authentication, routing and placement.
 
 Hazard: a disconnected node never learns of revoked keys, so authentication must also check `dwd.meta.freshness`.
 """
@@ -194,7 +194,7 @@ class ControlView:
         return self._read(lambda reader: events.list_events(reader, query))
 
     def buckets_with_document(self, kind: str) -> tuple[str, ...]:
-        """Returns the names of the buckets that have a document of this kind."""
+        """Returns the names of the buckets that have a configuration document of this kind."""
         return self._holders.get(
             kind,
             self._versions[Part.BUCKETS],
@@ -218,7 +218,7 @@ class ControlView:
         )
 
     def document(self, bucket: str, kind: str) -> BucketDocument | None:
-        """Returns one bucket document and when it changed, without caching."""
+        """Returns one of the bucket's configuration documents and when it changed, without caching."""
         rows = self._read(lambda reader: documents.documents(reader, bucket)).documents
         return next((row for row in rows if row.kind == kind), None)
 

@@ -1,1 +1,1 @@
-"""The state machines: commands, rows and queries, and their effects on a database. This package does no I/O."""
+"""Defines the metadata state machines: their commands, queries and effects on a SQLite database, without I/O."""

@@ -1,8 +1,7 @@
-"""Stores node absences. An absence is an operator's notice that a node is in maintenance, is failed over, or must not
-lead any group.
+"""Stores node absences, which are an operator's notices that a node is temporarily out of normal service.
 
-Each absence is stored as a row in the control group's settings. Every node caches those settings, so reading an absence
-needs no query:
+The node may be in maintenance, failed over, or barred from leading Raft groups. Each absence is one row in the settings
+table of the control Raft group. Every node caches those settings, so reading an absence needs no query:
 
     absence.KIND.NODE   {"seconds": 1800, "closed": false, "job": 0, "by": "ann", "reason": "", "asked_ms": ...}
 

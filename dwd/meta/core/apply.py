@@ -4,13 +4,14 @@ Invariants:
 * The effect of a log entry depends only on the entry and the database, never on how the entries were batched.
 * A command is fully validated before its first write. A refusal after a write is an InvariantViolation, which stops the
   replica. A command meant for another kind of group is an InvariantViolation too.
-* A command's behavior depends on the group's active version (dwd.meta.core.versions), never on the binary. A command
-  from a later version is refused before it can touch a missing table (dwd.meta.core.command_versions).
+* A command's behavior never depends on the binary, only on the group's active version. That is the schema version that
+  the group's log has activated (dwd.meta.core.versions). A command from a later version is refused before it can touch
+  a missing table (dwd.meta.core.command_versions).
 * A repeated command is never executed again. It gets the result stored in its client session (dwd.meta.core.sessions).
-* The error messages of refused commands must never change, because sessions store them and the state hash covers them.
-  dwd.meta.core.stored_texts rewords them for display.
+* The error messages of refused commands must never change. Sessions store them, so replicas with different wording
+  would have different state hashes. dwd.meta.core.stored_texts rewords them for display.
 * A shard that was closed by a split or merge changes no row, not even in its session table. The shards that replaced it
-  have its stored results.
+  have inherited its sessions, and answer repeated commands.
 """
 
 from __future__ import annotations
@@ -88,7 +89,7 @@ class Envelope:
     version: int
     command: Command
     fence: Fence | None = None
-    """The job lease under which the command is sent, if it is a step of a job."""
+    """The fencing token (job ID and lease epoch) of the background job that sent the command, if any."""
     once: Once | None = None
     """The idempotency key, if the client may repeat the request as a new command."""
     origin: RequestOrigin | None = None

@@ -1,9 +1,9 @@
-"""Declares which group version each command needs.
+"""Declares the minimum version that a Raft group must have before it accepts each command.
 
-A binary stops applying the log when it meets a command that it does not know, so such a command must never be proposed.
-A group reaches a version only when every node's binary knows that version and its commands. Proposers therefore send
-only commands that every member knows. The group itself also refuses a command from a later version, because the tables
-for it do not exist yet.
+A group's version determines its schema and its commands. A binary stops applying the log when it meets a command that
+it does not know, so such a command must never be proposed. A group reaches a version only when every node's binary
+knows that version and its commands. Proposers therefore send only commands that every member knows. The group itself
+also refuses a command from a later version, because the tables for it do not exist yet.
 """
 
 from __future__ import annotations

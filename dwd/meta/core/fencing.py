@@ -1,8 +1,8 @@
-"""Fencing tokens for jobs. Each command that a job sends carries the job's ID and lease epoch.
+"""Defines fencing tokens for background jobs. Each command that a job sends carries the job's ID and lease epoch.
 
-A job runner may pause until its lease has expired, and then resume while another runner has the job. The control group
-knows each job's current lease, and refuses commands with any other lease. A shard remembers the highest epoch that it
-has seen for each job, and refuses lower epochs.
+A job runner may pause until its lease has expired, and then resume while another runner has the job. The control Raft
+group knows each job's current lease, and refuses commands with any other lease. A shard remembers the highest epoch
+that it has seen for each job, and refuses lower epochs.
 
 Source: Kleppmann, "How to do distributed locking" (fencing tokens).
 """

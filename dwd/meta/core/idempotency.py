@@ -1,15 +1,15 @@
-"""Idempotency keys, which make a request take effect once even if it is retried as a new command.
+"""Implements idempotency keys, which make a request take effect once even if it is retried as a new command.
 
 A session (dwd.meta.core.sessions) detects a command that one node sends twice. But a client may retry at another node
 and upload its data again, which makes a new command with other blocks. Both commands carry the same idempotency key
 (`Once`). The first command's transaction stores its outcome for KEPT_MS, and later commands get that outcome.
 
-Successes are stored, and so are errors meant for clients. Internal errors, whose codes begin with `meta.`, are not
-stored. Such an error changed nothing and says nothing about the request.
+Successes are stored, and so are errors meant for clients, whose codes begin with `objects.`. Other errors are internal
+and are not stored. Such an error changed nothing and says nothing about the request.
 
 Source: IETF draft "The Idempotency-Key HTTP Header Field".
-
-Invariant: a group below VERSION stores nothing, so it behaves like the daemons that lack this feature.
+Invariant: a Raft group whose version is below VERSION stores no outcomes. Its replicas therefore stay identical, even
+if some run an older release without this feature.
 """
 
 from __future__ import annotations

@@ -31,7 +31,7 @@ With a value of 1, leadership would move back and forth.
 RELIEF = 0.8
 """The threshold for moving leadership away from a busy node.
 
-After the move, the load of both nodes must be at most this fraction of the busy node's current load.
+After the move, neither the old nor the new leader may have more than this fraction of the busy node's current load.
 """
 
 

@@ -1,7 +1,8 @@
 """Summarizes a shard's operations in bounded memory: their number, the most used (hot) keys, and a sample of keys.
 
-Each hot key has an estimated `count` and a maximum `error`. For the sample, each operation draws a random number,
-`lot`.
+Each hot key has an estimated `count`, which is too high by at most `error`. Each operation also draws a random number
+(`lot`), which decides whether its key enters the sample.
+
 Invariants:
 * A hot key was used between `count - error` and `count` times. Any other key was used at most `LoadSketch.floor` times.
 * `floor` is at most `operations / (HOT_KEYS + 1)`, even after sketches are merged.

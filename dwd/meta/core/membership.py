@@ -122,8 +122,9 @@ def choose_members(
 ) -> Desired:
     """Chooses voters spread over zones, then racks, and prefers current voters in a tie.
 
-    Nodes that are down keep their vote but are the last to get a new one. Drained nodes lose theirs. With `everywhere`,
-    all other nodes are learners, as in the control group. With `witnesses`, only three voters hold data.
+    A voter that is down stays a voter. Any other node that is down is chosen only as a last resort. Drained nodes lose
+    their vote. With `everywhere`, all other nodes are learners, as in the control Raft group. With `witnesses`, only
+    three voters store data, and the rest are witnesses.
     """
     known = {n.node: n for n in nodes if n.standing is NodeStanding.ACTIVE} or {n.node: n for n in nodes}
     voting = [m.node for m in present.voters() if m.node in known]
@@ -173,9 +174,9 @@ def find_pinned_members(topology: Topology, group: GroupId) -> Pin | None:
 def compute_target_members(topology: Topology, group: GroupId, present: Configuration) -> Desired:
     """Returns the members that the group should have.
 
-    During a split or merge, the voters are those of that operation. Otherwise, members that an operator pinned are
-    used. Failing that, the voters are spread over failure domains. Raises Corrupt if the pinned membership cannot be
-    read.
+    During a shard's split or merge, the voters are the nodes chosen for that operation. Otherwise, an operator may have
+    fixed (pinned) the members. If not, the voters are spread over failure domains. Raises Corrupt if the pinned
+    membership cannot be read.
     """
     everywhere = group == CONTROL_GROUP
     if resharding := topology.shard_map.resharding_of(group):
@@ -281,10 +282,11 @@ def _plan_voter_changes(wanted: Desired, members: Mapping[NodeId, Member], seen:
 
 
 def _choose_leaving_voters(wanted: Desired, seen: LeaderView, surplus: int) -> list[NodeId]:
-    """Chooses up to `surplus` voters whose role is wrong: failed ones first, then witnesses before data voters.
+    """Chooses up to `surplus` voters to remove, among those whose role differs from the desired role.
 
-    A member that switches between voter and witness leaves even without a surplus, and rejoins in its new role. No data
-    voter becomes a witness while another copy of the data is missing.
+    Failed voters go first, and witnesses go before data voters. A member that must switch between voter and witness
+    leaves even without a surplus, and rejoins in its new role. A data voter becomes a witness only when all the desired
+    data voters are working.
     """
     holding = {m.node for m in seen.configuration.voters() if m.role is MemberRole.VOTER}
     wrong = [m.node for m in seen.configuration.voters() if m.role is not wanted.role_of(m.node)]

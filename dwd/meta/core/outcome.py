@@ -1,4 +1,4 @@
-"""Encodes a command's outcome, a Receipt or an error, for the session table and the wire.
+"""Encodes a command's outcome, which is a Receipt or an error, for storage in Raft client sessions and for the wire.
 
 The first byte says which of three forms follows:
 

@@ -1,14 +1,15 @@
 """Defines pins. A pin is a Raft group's membership as chosen by an operator, and it overrides automatic placement.
 
 A pin lists the nodes of one group with their roles, and applies until it is removed. It is stored as a setting in the
-control group, so it survives leader changes. The setting is changed by compare-and-swap:
+control Raft group, so it survives leader changes. The setting is changed by compare-and-swap:
 
     raft.members.GROUP = "voter=ID,ID learner=ID witness=ID"      node IDs, 16 hex digits each
 
 Operators change only this setting. The membership worker, a background task, then makes the actual Raft membership
-changes. The two therefore never conflict.
+changes. An operator's changes therefore never conflict with the worker's.
 
 Three rules apply despite a pin:
+
 * A member that has lost its log is replaced by a new replica, with a new ID, on the same node.
 * A node that has left the cluster is dropped from the group.
 * In the control group, every node that the pin does not list is a learner.

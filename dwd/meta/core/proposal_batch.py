@@ -17,7 +17,7 @@ from dwd.base.byte_lists import pack_list, unpack_list
 from dwd.base.errors import Corrupt, InvalidArgument
 
 VERSION = 20
-"""The first version of the control group in which every node accepts batches."""
+"""The cluster version, as activated in the control Raft group, from which every node accepts batches."""
 COMMANDS_MAX = 256
 
 _TAG = b"\0"

@@ -24,9 +24,8 @@ class ShardQuery(Query[AnswerT_co]):
 class StaleQuery(Query[AnswerT_co]):
     """A query that may return stale data.
 
-    Any replica answers it locally once it has applied the log up to `index_min`. This does not wake an idle Raft group.
-
-    An `index_min` of None asks for the newest state.
+    Any replica answers it locally once it has applied the log up to `index_min`. That needs no Raft messages, so an
+    idle group stays in hibernation. If `index_min` is None, the read is linearizable.
     """
 
     index_min: LogIndex | None = None

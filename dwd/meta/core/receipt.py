@@ -28,22 +28,22 @@ class Receipt:
 
     @property
     def job_id(self) -> JobId:
-        """`count` as the ID of the job that the command created or found."""
+        """The ID of the job that the command created or found. It is stored in `count`."""
         return JobId(self.count)
 
     @property
     def bucket_epoch(self) -> int:
-        """`count` as the bucket's epoch after the command."""
+        """The bucket's epoch (its counter of changes) after the command. It is stored in `count`."""
         return self.count
 
     @property
     def lease_epoch(self) -> int:
-        """`count` as the epoch of the job lease that the command granted."""
+        """The epoch of the job lease that the command granted. It is stored in `count`."""
         return self.count
 
     @property
     def promised_ballot(self) -> int:
-        """`count` as the highest Paxos ballot promised for the key."""
+        """The highest Paxos ballot promised for the object key. It is stored in `count`."""
         return self.count
 
 
