@@ -30,7 +30,7 @@ DRAIN_BYTES_MAX = 256 * KIB
 """The largest rejected body that is read and discarded to keep the connection open. A larger body closes it."""
 
 KEPT_HEAD_BYTES_MAX = 8 * KIB
-"""The largest request head (target and headers) after which a connection is kept open. It equals AWS's limit.
+"""A connection stays open only if the request's head (target and headers) is at most this size, which is AWS's limit.
 
 The limit exists because an idle connection keeps about two copies of its last head in memory.
 """

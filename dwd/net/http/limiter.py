@@ -62,7 +62,7 @@ TLS_GRACE_SECONDS, TLS_GRACE_SHARE = 5.0, 8
 It applies only to addresses that hold at most 1/TLS_GRACE_SHARE of the connection limit.
 """
 SEARCH_PAUSE_SECONDS = 10e-6
-"""The delay after a failed search for a connection to evict, per address that the search visited."""
+"""If a search finds no connection to evict, the next search is delayed by this long for each connected address."""
 
 
 @frozen
@@ -106,12 +106,12 @@ class Permit:
         self.finished = False
         """Whether the connection has ever sent a complete request head."""
         self.held = 0
-        """Bytes received that no request has taken yet."""
+        """The number of bytes received that are not yet part of a request being handled."""
         self.is_closing = False
         """Whether the connection has had its last response, and only discards the rest of a refused body."""
         self.left = False
         self.proxied: Sender | None = None
-        """The client that the connection's PROXY header names."""
+        """The real client, if a proxy named it in a PROXY protocol header."""
 
     def received(self, size: int) -> None:
         """Adds `size` to the connection's count of buffered header bytes, which no request has consumed yet."""
@@ -123,7 +123,6 @@ class Permit:
         self._limiter.release_head_bytes(self)
 
     def mark_busy(self) -> None:
-        """Marks the connection as busy."""
         if not self.left:
             self._limiter.mark_busy(self)
 
@@ -266,7 +265,6 @@ class ConnectionLimiter:
             del self._addresses[place.address]
 
     def _remove_from_waiting(self, permit: Permit) -> None:
-        """Removes the connection from those that are waiting."""
         peer = self._addresses[permit.address]
         peer.fresh.pop(id(permit), None)
         peer.resting.pop(id(permit), None)

@@ -4,8 +4,8 @@ asyncio's own server accepts every connection, and reports it only after the TLS
 connection as soon as it is accepted. So idle clients cannot use up the file descriptors that storage needs.
 
 A rejected client gets an error response. With TLS that needs a handshake, so only a few are answered at a time, while
-the rest wait in the accept backlog. Clients that exceed only their address's limit are closed unanswered instead of
-waiting, or they would block the backlog for everyone. So are clients in a flood that the CPU cannot answer in time.
+the rest wait in the accept backlog. A client that exceeds only its per-address limit would then block the backlog for
+everyone, so it is disconnected instead. In a flood, clients that cannot be answered in time are also disconnected.
 
 When descriptors run out, a reserved descriptor is used to accept and reject the connection. Otherwise the connection
 would stay in the backlog and keep waking the event loop.
@@ -56,7 +56,7 @@ FLOOD_WAIT_SECONDS = 4.0
 FLOOD_OPEN_MIN = 256
 """The fewest open connections at which a full backlog counts as a flood, rather than as a passing burst."""
 PAUSE_SECONDS = 0.2
-"""How long accepting pauses when even the reserve descriptor did not help."""
+"""How long accepting pauses after `accept` fails, unless the reserved file descriptor could handle the failure."""
 SAY_SECONDS = 10.0
 """The minimum interval between a listener's warnings about rejected connections."""
 
@@ -80,7 +80,7 @@ _no_descriptor = counter(
 _log = structlog.get_logger("dwd.connections")
 
 MakeProtocol = Callable[[Permit], asyncio.BaseProtocol]
-"""Creates a protocol, which must set the permit's `cut` callback and release the permit on disconnect."""
+"""Creates a protocol, which must set the permit's eviction callback `cut` and release the permit on disconnect."""
 
 
 class Listener:

@@ -18,9 +18,9 @@ RESERVED_MAX, RESERVED_SHARE = 64, 8
 It is 1/RESERVED_SHARE of the connection limit, and at most RESERVED_MAX.
 """
 SLOTS_MAX = 256
-"""The maximum number of TLS connections that are being rejected at once, outside a flood.
+"""The maximum number of TLS connections that are being rejected at once, except during a connection flood.
 
-It keeps an address at its own limit from using up the permits of other clients.
+Without it, one address that exceeds its per-address limit could use up the capacity that other clients need.
 """
 FLOOD_SLOTS_MAX = 2_048
 """The maximum number of TLS connections that are being rejected at once during a flood.
@@ -34,7 +34,8 @@ SILENT_SECONDS = 1.0
 class RefusalSlots:
     """Limits the TLS connections that stay open only to receive an error response.
 
-    They have reserved slots, and may also use half of the listener's unused connection permits.
+    Each such connection takes one slot. Some slots are always available. There is also one slot for every two
+    connections that the listener could still admit.
     """
 
     def __init__(self, limiter: ConnectionLimiter) -> None:

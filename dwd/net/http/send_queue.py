@@ -22,9 +22,9 @@ from aiohttp import web
 from dwd.base.units import KIB
 
 UNSENT_BYTES_LOW = 64 * KIB
-"""The number of unsent bytes below which a paced download writes more to its socket.
+"""A download that uses this threshold writes more to its socket only when fewer bytes than this are still unsent.
 
-Without this threshold, the kernel would queue megabytes per download.
+Without the threshold, the kernel would queue megabytes per download.
 """
 WAKES_MAX = 32
 WAKE_SECONDS = 0.005
@@ -60,9 +60,9 @@ def discard_on_close(connection: socket.socket) -> None:
 
 
 async def wait_for_room(request: web.BaseRequest, connection: socket.socket, *, unsent_max: int = 0) -> None:
-    """Waits until the socket is writable, and has less than `unsent_max` queued if that is given.
+    """Waits until the socket is writable. If `unsent_max` is given, also waits until fewer bytes than that are unsent.
 
-    Nobody may write meanwhile, and the transport must not be paused. Raises ConnectionError.
+    Nothing may write to the socket meanwhile, and the transport must not be paused. Raises ConnectionError.
     """
     loop, protocol, descriptor = asyncio.get_running_loop(), request.protocol, connection.fileno()
     wake = protocol.resume_writing

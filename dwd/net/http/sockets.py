@@ -11,7 +11,7 @@ from contextlib import ExitStack
 _BACKLOG = struct.Struct("=24xII")
 """`tcpi_unacked` and `tcpi_sacked` of `struct tcp_info`, in which a listening socket reports its backlog."""
 _RECEIVED = struct.Struct("=52xI72xQ")
-"""`tcpi_last_data_recv`, in milliseconds, and `tcpi_bytes_received`."""
+"""Unpacks `tcpi_last_data_recv` (in milliseconds) and `tcpi_bytes_received` from Linux's `struct tcp_info`."""
 
 
 async def open_listening_sockets(host: str, port: int, backlog: int, *, copies: int = 1) -> list[socket.socket]:
@@ -50,7 +50,10 @@ def measure_backlog(listening: socket.socket) -> tuple[int, int]:
 
 
 def has_sent_nothing(connection: socket.socket, seconds: float) -> bool:
-    """Returns whether the client connected at least `seconds` ago, and never sent a byte. Backlog time counts."""
+    """Returns whether the client connected at least `seconds` ago, and never sent a byte.
+
+    The time that the connection spent in the accept backlog is included.
+    """
     silence_ms, size = _measure_input(connection)
     return not size and silence_ms >= seconds * 1_000
 

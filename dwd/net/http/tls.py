@@ -87,7 +87,7 @@ def _reject_password_prompt() -> str:
 
 
 def require_certificates(authority: str, code: str) -> None:
-    """Raises InvalidArgument with this code unless the text is empty or has CA certificates in PEM."""
+    """Raises InvalidArgument with `code` if `authority` is neither empty nor CA certificates in PEM."""
     try:
         _ = authority and new_client_context(authority.encode())
     except (ssl.SSLError, ValueError):

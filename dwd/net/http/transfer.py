@@ -73,7 +73,10 @@ class RateCredit:
         return waited_seconds - self._waited_seconds > self.seconds
 
     def update(self, moved_bytes: int, waited_seconds: float, bytes_per_second_min: int) -> None:
-        """Updates the credit from running totals. A client that regains the minimum rate has its deficit cleared."""
+        """Updates the credit from the request's running totals.
+
+        If the client exceeded the minimum rate since the last update, a negative credit is first reset to zero.
+        """
         gain = (moved_bytes - self._moved_bytes) / bytes_per_second_min - (waited_seconds - self._waited_seconds)
         self.seconds = min(CREDIT_SECONDS, gain + (max(0.0, self.seconds) if gain > 0 else self.seconds))
         self._moved_bytes, self._waited_seconds = moved_bytes, waited_seconds

@@ -10,7 +10,7 @@ from dwd.base.frozen import frozen
 from dwd.net.keys.keyring import Keyring
 
 PURPOSE = "access keys"
-"""Keyring purpose under which secrets are encrypted."""
+"""The label passed to `Keyring.for_purpose`, which derives the keys that encrypt the secrets of access keys."""
 ID_PREFIX = "DWAK"
 ID_CHARS = 20
 SECRET_CHARS = 40
@@ -38,12 +38,15 @@ def new_access_key() -> AccessKey:
 
 
 def encrypt_secret(ring: Keyring, key: AccessKey) -> bytes:
-    """Encrypts the key's secret for storage in the control group. Decryption requires the same key ID."""
+    """Encrypts the key's secret for storage in the control Raft group. Decryption requires the same access key ID."""
     return ring.for_purpose(PURPOSE).seal(key.secret.encode(), context=secret_context(key.id))
 
 
 def decrypt_secret(ring: Keyring, access_key: str, sealed: bytes) -> str:
-    """Reverses `encrypt_secret`. `ring` must be a view for PURPOSE, which callers can cache. Raises Corrupt."""
+    """Reverses `encrypt_secret`. Raises Corrupt.
+
+    `ring` must be the result of `Keyring.for_purpose(PURPOSE)`, which callers can cache.
+    """
     return ring.open(sealed, context=secret_context(access_key)).decode()
 
 

@@ -1,6 +1,8 @@
-"""Defines the header of a box, an encrypted value. The metadata layer reads it without having the key.
+"""Defines the header of a box, which is a value that `Keyring` has encrypted.
 
-box: [1 format = 1][4 key version][16 salt][12 nonce][ciphertext][16 tag]      big-endian
+The metadata layer can read the header without having the key.
+
+    box: [1 format = 1][4 key version][16 salt][12 nonce][ciphertext][16 tag]      big-endian
 """
 
 from __future__ import annotations
@@ -18,7 +20,7 @@ HEADER = struct.Struct(f">BI{SALT_BYTES}s")
 OVERHEAD_BYTES = HEADER.size + NONCE_BYTES + TAG_BYTES
 """The number of bytes that encryption adds to a plaintext."""
 LOCAL_BOX_BYTES_MAX = 128
-"""The maximum ciphertext size of a named key that dwd encrypted itself. A longer ciphertext comes from Vault."""
+"""The maximum size of an SSE-KMS key that dwd encrypted itself. A longer ciphertext comes from HashiCorp Vault."""
 
 
 def box_version(box: bytes) -> int:

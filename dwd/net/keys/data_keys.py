@@ -59,7 +59,7 @@ class Scheme(IntEnum):
 
 @frozen
 class KeyEnvelope:
-    """The encryption metadata in an object's row.
+    """The encryption details that are stored in an object's metadata.
 
     `box` holds the wrapped data key. It is empty for inline data that is encrypted directly with the bucket's key.
     """

@@ -44,7 +44,7 @@ class Provider:
 
 
 class _Parameter(ctypes.Structure):
-    """OSSL_PARAM."""
+    """OpenSSL's `OSSL_PARAM` structure."""
 
     _fields_ = (("key", c_char_p), ("kind", c_uint), ("data", c_void_p), ("size", c_size_t), ("returned", c_size_t))
 

@@ -57,7 +57,10 @@ class _Keys:
 
 @dataclass(slots=True)
 class _Shared:
-    """The state that a keyring shares with its views. `keys` is replaced atomically, for thread safety."""
+    """The state that a keyring shares with the views that `for_purpose` returns.
+
+    `keys` is replaced atomically, for thread safety.
+    """
 
     keys: _Keys
     refresh: Callable[[], None] | None = None

@@ -1,4 +1,6 @@
-"""Encrypts to one node's public key, so that only that node can read the keyring and the authority's key.
+"""Encrypts data with one node's public key, so that only that node can decrypt it.
+
+One use is to send a node the cluster's keyring. The encrypted value is called a box:
 
     box: [1 format = 1][32 ephemeral X25519 public key][ciphertext][16 tag]
 

@@ -1,4 +1,4 @@
-"""Encrypts the credentials of remote S3 servers for storage in the control group."""
+"""Encrypts the credentials of remote S3 servers for storage in the control Raft group."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ import json
 from dwd.net.keys.keyring import Keyring
 
 PURPOSE = "remote keys"
-"""The keyring purpose under which remote credentials are encrypted."""
+"""The label passed to `Keyring.for_purpose`, which derives the keys that encrypt these credentials."""
 
 
 def encrypt_remote_keys(ring: Keyring, remote: str, *, secret_key: str, session_token: str) -> bytes:
-    """Encrypts credentials, bound to this remote's name."""
+    """Encrypts the credentials of the server named `remote`. Decryption requires the same name."""
     plain = encode_remote_keys(secret_key, session_token)
     return ring.for_purpose(PURPOSE).seal(plain, context=remote_key_context(remote))
 
@@ -22,7 +22,10 @@ def encode_remote_keys(secret_key: str, session_token: str) -> bytes:
 
 
 def decrypt_remote_keys(ring: Keyring, remote: str, sealed: bytes) -> tuple[str, str]:
-    """Returns (secret key, session token). `ring` must be a view for PURPOSE. Raises Corrupt or VersionRefused."""
+    """Returns (secret key, session token). Raises Corrupt or VersionRefused.
+
+    `ring` must be the result of `Keyring.for_purpose(PURPOSE)`.
+    """
     secret_key, session_token = json.loads(ring.open(sealed, context=remote_key_context(remote)))
     return secret_key, session_token
 

@@ -78,12 +78,18 @@ class Transit:
 
 
 TokenSource = Callable[[Transit, str], Awaitable[str]]
-"""A callback that returns the Vault token to use. Its second argument is the token just rejected, or empty."""
+"""A callback that returns the Vault token to use.
+
+Its second argument is the token that Vault has just rejected, or an empty string on the first attempt.
+"""
 
 
 @frozen
 class TokenLease:
-    """A Vault token's remaining lifetime. `seconds` is 0 if it never expires. A final lease cannot be extended."""
+    """A Vault token's remaining lifetime.
+
+    `seconds` is 0 if the token never expires. `is_final` means that the lifetime cannot be extended.
+    """
 
     seconds: int
     is_final: bool

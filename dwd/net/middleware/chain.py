@@ -52,7 +52,8 @@ class AuditHook(Protocol):
 class Suspects:
     """The addresses, networks, credentials and callers that intrusion detection suspects.
 
-    Gateway workers must forward their requests to the daemon, which runs the checks.
+    Gateway workers (the extra processes that serve S3) must forward a suspect's requests to the daemon, which runs the
+    checks.
     """
 
     def __init__(self) -> None:
@@ -78,13 +79,13 @@ class Middleware:
         """Hooks that run after failed authentication. They may return a substitute error that hides the reason."""
         self.demands: list[Demand] = []
         self.quotas: list[Check] = []
-        """The checks that run last, and only for requests that may leave a record in the audit log."""
+        """The checks that run last, for audited buckets and for requests with the effect POLICY or QUERY."""
         self.admin_checks: list[Check] = []
         """The checks that run last, and only for administrative requests."""
         self.observers: list[Observer] = []
         """The callbacks that see each request and subrequest once, even if refused. See also `Request.count`."""
         self.sampling_secret = b""
-        """The secret from which gateway workers derive which objects to list when they report requests in aggregate.
+        """The secret that selects which objects a gateway worker names when it reports many requests as one.
 
         If it is empty, the workers report each request separately.
         """
@@ -128,7 +129,7 @@ class Middleware:
             await self.witness.conclude(request)
 
     def mask_auth_error(self, request: Request) -> DwError | None:
-        """Returns a substitute error that hides why authentication failed, if a mask supplies one."""
+        """Returns a substitute error that hides why authentication failed, if a hook in `masks` supplies one."""
         hidden = (mask(request) for mask in self.masks if request.unproven)
         return next((instead for instead in hidden if instead is not None), None)
 
@@ -177,9 +178,9 @@ class Middleware:
 
 
 def _is_mutation(request: Request) -> bool:
-    """Returns whether the request changes data.
+    """Returns whether the request changes data, or is a subrequest of one that does.
 
-    Reading the source of a copy also counts, because the data is copied before the response is sent.
+    For example, reading the source of a copy counts, because the data is copied before the response is sent.
     """
     return request.effect in CHANGES or (request.whole is not None and request.whole.effect in CHANGES)
 

@@ -1,4 +1,7 @@
-"""Lets code deep inside a request add to its audit record. Outside of a request it does nothing."""
+"""Tracks the current request in a context variable, so that any code can add to the request's audit record.
+
+Outside of a request, nothing is recorded.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,10 @@ from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Effect, Request
 
 CHANGES_CHARACTERS_MAX = 512 * 1024
-"""The size limit of the changes recorded for one request. A task may outlive its request and keep adding changes."""
+"""The size limit of the changes recorded for one request.
+
+A limit is needed because a task that the request started may outlive it and keep adding changes.
+"""
 
 _current: ContextVar[tuple[Middleware, Request]] = ContextVar("dwd_request")
 WRITING: ContextVar[Request] = ContextVar("dwd_writing")
@@ -30,7 +36,7 @@ def bind_request(middleware: Middleware, request: Request) -> Iterator[None]:
 def has_current_request() -> bool:
     """Returns whether the caller is running inside a request.
 
-    If not, `record_audit_change` does nothing, so the caller need not look up the previous value for it.
+    Outside of a request, `record_audit_change` does nothing. The caller can then skip looking up the `before` value.
     """
     return _current.get(None) is not None
 

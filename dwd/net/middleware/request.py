@@ -20,7 +20,7 @@ class Interface(StrEnum):
     CONSOLE = "console"
     POSTGRES = "postgres"
     RUNBOOK = "runbook"
-    """A step of a runbook, which acts for the operator who started the run."""
+    """A step of a runbook (an automated operations procedure). It acts as the operator who started the runbook."""
 
 
 class Effect(StrEnum):
@@ -127,7 +127,7 @@ class Request:
     size: int = 0
     """The bytes of content received or sent."""
     sample: bytes = field(default=b"", repr=False)
-    """The first SAMPLE_BYTES of what was written. It is never recorded."""
+    """The first SAMPLE_BYTES of the data that the request writes. They are never stored in the audit log."""
     code: str = ""
     """The code of the error that ended the request, or empty on success."""
     refused: bool = False
@@ -141,7 +141,8 @@ class Request:
     count: int = 1
     """The number of requests that this one represents.
 
-    A gateway worker merges requests that differ only in their object. `size` is then their total size.
+    A gateway worker (an extra process that serves S3) merges requests that differ only in their object. `size` is then
+    their total size.
     """
     followed: Mapping[str, bytes] | None = field(default=None, repr=False)
     """The content samples of a merged request, by object key. They replace `key` and `sample`.

@@ -1,11 +1,11 @@
 """Issues certificates to nodes, operators and joining machines, using the cluster CA's P-256 key.
 
-The key is stored encrypted in the control group, so that nodes can still join after the first node is lost.
+The key is stored encrypted in the control group, which is the Raft group for cluster-wide state. So nodes can still
+join after the first node is lost.
 
 Invariants: the CA chooses every name in a certificate, and a signing request only proves possession of a key. Operators
 and joining machines cannot impersonate a server, because their certificates have no server usage and no node name. A
 join certificate's lifetime is given in minutes, up to JOIN_MINUTES_MAX.
-
 Source: RFC 5280.
 """
 
@@ -76,9 +76,10 @@ class Authority:
         lasting: timedelta = NODE_LIFE,
         since: datetime | None = None,
     ) -> bytes:
-        """Signs a node's request and returns the certificate in PEM.
+        """Signs a node's certificate signing request and returns the certificate in PEM.
 
-        `names` are additional DNS names or IP addresses. `since` can start the validity more than BACKDATE before now.
+        `names` are additional DNS names or IP addresses. The validity starts BACKDATE before now, or at `since` if that
+        is earlier. It never starts before the CA's own validity.
         """
         if len(names) > NODE_NAMES_MAX:
             raise InvalidArgument("security.too_many_names", f"a node can have at most {NODE_NAMES_MAX} names")

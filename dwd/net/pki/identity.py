@@ -81,7 +81,7 @@ def exists(directory: Path) -> bool:
 
 
 def create(directory: Path, identity: Identity) -> None:
-    """Write a new identity durably. Raises AlreadyExists, StorageFailed."""
+    """Writes a new identity durably. Raises AlreadyExists or StorageFailed."""
     if exists(directory):
         raise AlreadyExists(
             "identity.exists",
@@ -108,7 +108,7 @@ def renew(directory: Path, identity: Identity, *, certificate: bytes, key: bytes
 
 
 def set_trusted_authorities(directory: Path, identity: Identity, authorities: Iterable[bytes]) -> Identity:
-    """Trust exactly these authorities (PEM), durably. Raises Corrupt when none signed the node's certificate."""
+    """Durably replaces the trusted CAs (PEM). Raises Corrupt if none of them signed the node's certificate."""
     bundle = build_ca_bundle(authorities)
     trusting = replace(identity, credential=replace(identity.credential, authority=bundle))
     _verify_identity(directory, trusting, None)
@@ -117,9 +117,9 @@ def set_trusted_authorities(directory: Path, identity: Identity, authorities: It
 
 
 def mark_finalized(directory: Path, series: str) -> None:
-    """Marks the identity file as finalized at release `series`, so that dwd 1.0 refuses to use it.
+    """Records in identity.json that the upgrade to release `series` is final, so that dwd 1.0 refuses to use the file.
 
-    An empty `series` removes the mark. Raises Corrupt or StorageFailed.
+    An empty `series` undoes this. Raises Corrupt or StorageFailed.
     """
     path, form = directory / IDENTITY_FILE, f"{_FINALIZED}{series})" if series else FORMAT
     try:

@@ -33,7 +33,7 @@ from dwd.base.validation.rules import length_rule
 NODE_DOMAIN = "node.dwd"
 """The DNS name in every node's certificate. Callers verify this name when any node of the cluster will do."""
 NAMES_KEPT_MAX = 4_096
-"""The most server names of nodes that are cached, to avoid building one for each message."""
+"""The size of the cache of `node_server_name`, which avoids building the name for each message."""
 
 NAME = register_field(
     TextField(
@@ -54,7 +54,7 @@ class PeerKind(Enum):
     NODE = "node"
     OPERATOR = "operator"
     JOIN = "join"
-    """Whoever holds a join token: may ask to become a node, nothing else."""
+    """A machine with a join token. It may only ask to become a node."""
     BEARER = "token"
     """A caller with a REST API token. This kind never appears in a certificate."""
     REGION = "region"
@@ -73,7 +73,7 @@ class Peer:
     node_id: NodeId | None
     expires_unix_ms: int
     key: bytes = b""
-    """SHA-256 of its public key."""
+    """The SHA-256 of the public key in the caller's certificate."""
     person: str = ""
     """The person who signed in to obtain the token, as oidc/PROVIDER/SUBJECT."""
 
@@ -88,7 +88,7 @@ def node_server_name(node_id: NodeId) -> str:
 
 
 def identity_uri(cluster_id: ClusterId, kind: PeerKind, name: str) -> str:
-    """The URI for a certificate. Raises InvalidArgument for names outside `[a-z0-9._-]`."""
+    """Returns the SPIFFE ID to put in a certificate. Raises InvalidArgument for names outside `[a-z0-9._-]`."""
     check_cluster_id(cluster_id)
     NAME.check(name)
     return f"spiffe://{cluster_id}/{kind.value}/{name}"

@@ -12,7 +12,10 @@ RECORD_PURPOSE = "record secrets"
 
 
 class Rewrapper:
-    """Re-encrypts stored secrets with a keyring's active key. Each kind of secret has its own subkeys."""
+    """Re-encrypts stored secrets with the keyring's active key, which is the one that encrypts new data.
+
+    Each kind of secret has its own subkeys.
+    """
 
     def __init__(self, ring: Keyring) -> None:
         self._ring = ring
@@ -29,7 +32,7 @@ class Rewrapper:
         }
 
     def is_current(self, box: bytes) -> bool:
-        """Returns whether the box is encrypted with the active key. Raises Corrupt."""
+        """Returns whether the ciphertext `box` is encrypted with the active key. Raises Corrupt."""
         return box_version(box) == self._ring.active_version
 
     def rewrap_authority_key(self, box: bytes) -> bytes:
@@ -42,7 +45,7 @@ class Rewrapper:
         return self._reencrypt(BUCKET_PURPOSE, box, bucket.encode())
 
     def named_key(self, name: str, box: bytes) -> bytes:
-        """Re-encrypts a named key with the cluster's active key."""
+        """Re-encrypts an SSE-KMS key with the cluster's active key."""
         return self._reencrypt(NAMED_PURPOSE, box, name.encode())
 
     def rewrap_remote_keys(self, name: str, box: bytes) -> bytes:

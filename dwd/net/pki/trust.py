@@ -1,7 +1,7 @@
-"""Handles the PEM bundle of trusted CAs, in which the signing CA comes first.
+"""Parses and builds the PEM bundle of trusted CAs. The CA that signs new certificates comes first in it.
 
-During a rotation it has two CAs, and certificates from either are trusted. A CA's name is the first 16 hex digits of
-its certificate's SHA-256.
+During a CA rotation the bundle has two CAs, and certificates from either are trusted. A CA's name is the first 16 hex
+digits of its certificate's SHA-256.
 """
 
 from __future__ import annotations
@@ -45,12 +45,12 @@ def authority_name(certificate: bytes | x509.Certificate) -> str:
 
 
 def authority_names(bundle: bytes) -> tuple[str, ...]:
-    """The names of all authorities in a bundle, in its order."""
+    """Returns the names of all CAs in a bundle, in order."""
     return tuple(authority_name(authority) for authority in parse_ca_bundle(bundle))
 
 
 def find_issuer(certificate: bytes | x509.Certificate, bundle: bytes) -> x509.Certificate | None:
-    """The authority in `bundle` that signed `certificate`; None when none of them did."""
+    """Returns the CA in `bundle` that signed `certificate`, or None if there is none."""
     parsed = certificate if isinstance(certificate, x509.Certificate) else load_certificate(certificate)
     for authority in parse_ca_bundle(bundle):
         try:

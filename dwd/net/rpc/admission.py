@@ -10,7 +10,7 @@ from dwd.base.frozen import frozen
 from dwd.net.pki.peers import Peer
 
 Behaviour = Callable[[Any, Any], Any]
-"""A handler of gRPC: it takes the request and the context of its call."""
+"""A gRPC handler, which takes the request and the context of its call."""
 
 
 class Admission(Protocol):
@@ -29,7 +29,7 @@ class Bearers(Protocol):
     """Authenticates callers by bearer token, for a server without client certificates. Must not block."""
 
     def identify(self, authorization: str) -> Peer:
-        """Returns who sent this header. Raises Unauthenticated, Unavailable."""
+        """Returns the caller that an Authorization header identifies. Raises Unauthenticated or Unavailable."""
         ...
 
     def keep_rate(self, peer: Peer) -> None:

@@ -48,7 +48,10 @@ async def call(
 
 @contextmanager
 def translate_grpc_errors(*, sent: bool) -> Iterator[None]:
-    """Converts gRPC errors in the block to DwError. Use it around reads and writes of a stream."""
+    """Converts gRPC errors in the `with` block to DwError. Use it around reads and writes of a stream.
+
+    Set `sent` if the request may have changed the peer's state. An interrupted call then raises OutcomeUnknown.
+    """
     try:
         yield
     except grpc.RpcError as error:

@@ -1,9 +1,9 @@
-"""Caches gRPC channels, one for each node and kind, and replaces them when a node's address changes.
+"""Caches gRPC channels, one for each node and traffic class, and replaces them when a node's address changes.
 
-A call to a node that is down fails at once, and never waits for a connection. A node that comes back is found within
-about a second. `dwd.net.rpc.options` sets the back-off.
+A call to a node that is down fails at once, and never waits for a connection. When the node comes back, the channel
+reconnects within about a second. `dwd.net.rpc.options` sets the back-off.
 
-Invariants: the certificate at the other end names exactly the node that was asked for.
+Invariant: a channel to a node connects only to a server whose certificate names that node.
 """
 
 from __future__ import annotations
@@ -46,16 +46,16 @@ class ChannelKind(Enum):
     """The traffic class of a channel. Each class has its own connection, so bulk data never delays a heartbeat."""
 
     URGENT = "urgent"
-    """Small messages: consensus, control."""
+    """Small messages, such as those of Raft and of cluster management."""
     BULK = "bulk"
-    """Fragments, snapshots, bodies."""
+    """Large transfers, such as erasure-coded fragments, snapshots and request bodies."""
 
 
 class Directory(Protocol):
     """Looks up the addresses of nodes."""
 
     def address(self, node_id: NodeId) -> str:
-        """`host:port` of the node's gRPC listener. Raises NotFound. Must not block."""
+        """Returns the `host:port` of the node's gRPC listener, without blocking. Raises NotFound."""
         ...
 
 
@@ -88,7 +88,7 @@ class Channels:
         self._tuning: asyncio.Task[None] | None = None
 
     def to(self, node_id: NodeId, lane: ChannelKind = ChannelKind.URGENT) -> grpc.aio.Channel:
-        """The channel to a node. Raises NotFound for a node the directory does not know."""
+        """Returns the channel to a node. Raises NotFound if the node's address is unknown."""
         return self._get_or_open(node_server_name(node_id), self._directory.address(node_id), lane)
 
     def to_address(self, address: str) -> grpc.aio.Channel:
@@ -132,7 +132,7 @@ class Channels:
             await channel.close()
 
     def forget(self, node_id: NodeId, *, leave_seconds: float = CLOSE_GRACE_SECONDS) -> None:
-        """Close the channels to a node that was removed, or is reached by another route now."""
+        """Closes the channels to a node that was removed, or that is now reached by another route."""
         for lane in ChannelKind:
             cached = self._kept.pop((node_server_name(node_id), lane), None)
             if cached is not None:

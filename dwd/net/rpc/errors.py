@@ -64,7 +64,7 @@ _INTERRUPTED = ("Handshake read failed", "Handshake write failed", "Handshake ti
 
 
 def status_of(error: DwError) -> grpc.StatusCode:
-    """The gRPC status for `error`; kinds without one of their own are UNKNOWN."""
+    """Returns the gRPC status for `error`, or UNKNOWN if no status is defined for its class."""
     for kind, code in _STATUS:
         if isinstance(error, kind):
             return code

@@ -55,7 +55,7 @@ _seconds = histogram(
 class Guard(grpc.aio.ServerInterceptor):
     """The interceptor that authenticates, authorizes and counts each call.
 
-    It wraps each method's handler once. A call then costs only a lookup, a check and two additions.
+    It wraps each method's handler once and caches the result, which keeps the cost of each call low.
     """
 
     def __init__(

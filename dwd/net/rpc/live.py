@@ -39,7 +39,7 @@ class LiveCalls:
         return len(self._streams)
 
     def add_call(self, peer: Peer) -> None:
-        """Count a call. Raises Busy at a limit, and then nothing is counted."""
+        """Counts a new call. If a limit is reached, raises Busy and does not count the call."""
         if self._total >= self._limits.calls_max:
             raise Busy(
                 "rpc.too_many_calls", f"this node has reached its limit of {self._limits.calls_max} concurrent calls"

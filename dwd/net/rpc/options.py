@@ -33,7 +33,7 @@ BACKOFF_MAX_MS = 200
 RESOLVE_MS = 1_000
 """The minimum interval between DNS lookups after failures. gRPC's default of 30 s is too slow if a host moves."""
 CONNECT_MS = 2_000
-"""How long one attempt to connect (TCP and TLS) may take; gRPC derives it from its minimal back-off."""
+"""How long one attempt to connect (TCP and TLS) may take. gRPC reads this from `min_reconnect_backoff_ms`."""
 METADATA_BYTES_MAX = 16 * KIB
 HANDSHAKE_MS = 10_000
 

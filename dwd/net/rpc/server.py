@@ -197,7 +197,10 @@ class RpcServer:
         self._schedule_sweep()
 
     def end_expired(self) -> int:
-        """Ends streams whose certificate has expired at either end, and counts them. It runs every SWEEP_SECONDS."""
+        """Ends each stream for which the caller's or this node's certificate has expired, and returns their number.
+
+        An expired bearer token also ends its stream. This runs every SWEEP_SECONDS.
+        """
         now = self._clock.unix_ms()
         if self._expires_unix_ms <= now:
             return self.close_all(build_own_expiry_error())

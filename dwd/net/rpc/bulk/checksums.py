@@ -1,4 +1,7 @@
-"""Prefixes each message on an unencrypted bulk socket with a CRC32C, because TCP's checksum misses many errors."""
+"""Prefixes each message on an unencrypted data connection between nodes (a bulk socket) with a CRC32C.
+
+TCP's own checksum misses many errors.
+"""
 
 from __future__ import annotations
 

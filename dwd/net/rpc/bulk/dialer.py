@@ -37,7 +37,7 @@ It is below 2 s, the time after which a write abandons an unresponsive device.
 """
 RETRY_SECONDS_MIN = 30.0
 RETRY_SECONDS_MAX = 3_600.0
-"""The bounds of the doubling pause between attempts to get a bulk socket, after a fallback to gRPC."""
+"""The bounds of the pause between attempts to open a bulk socket after a fallback to gRPC. Each pause doubles."""
 
 Detour = Callable[[NodeId, int], tuple[str, int]]
 """A function that maps a node and its bulk port to the host and port to connect to."""
@@ -65,7 +65,7 @@ class BulkDialer:
         self._place = detour or self._resolve_bulk_address
         self._calls: set[object] = set()
         self.has_parts: set[NodeId] = set()
-        """The nodes that run a process per device. A stream to them should name its device as `part`."""
+        """The nodes that run one process per device. For them, pass the device's ID to `open` as `part`."""
         self._tasks = Tasks("rpc.bulk.dialer", _log_failure)
 
     def open(

@@ -1,11 +1,11 @@
-"""Implements the client's and the server's handshake on the bulk port, after which the connection carries messages.
+"""Implements both sides of the handshake on a bulk socket, a dedicated TCP connection for data between nodes.
 
     caller    [length u32][ticket], in the clear; then the TLS handshake, unless the mode is `clear`
     server    a first message, which confirms that the ticket was valid
 
 The ticket is a single-use token that the caller has fetched over gRPC. It is sent before TLS starts, so that the daemon
-can read it and still pass the connection to another process. The ticket need not be secret, because the caller must
-also present the same certificate with which it fetched the ticket.
+can read it and still pass the connection to another process. With TLS, the ticket need not be secret, because the
+caller must also present the same certificate with which it fetched the ticket.
 """
 
 from __future__ import annotations

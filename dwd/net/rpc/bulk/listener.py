@@ -61,7 +61,10 @@ class BulkListener:
     async def serve(
         self, context: Context, serve: Callable[[Carrier[Buffer]], Awaitable[None]], *, has_parts: bool = False
     ) -> None:
-        """Offer the caller a bulk socket and `serve` it. Raises Busy, Unavailable, and whatever `serve` raises."""
+        """Offers the gRPC caller a bulk socket, and runs the callback `serve` on it.
+
+        Raises Busy, Unavailable, and whatever the callback raises.
+        """
         async with self.accept_with_ticket(context) as connection:
             try:
                 carrier = await handshake.accept(

@@ -1,6 +1,8 @@
 """Issues short-lived, single-use tickets, each of which lets the requesting node open one bulk socket.
 
-offer      [port u16][ticket (32)], big-endian
+A bulk socket is a dedicated TCP connection for data between nodes. The server sends the ticket over gRPC as an offer:
+
+    offer      [port u16][ticket (32)], big-endian
 """
 
 from __future__ import annotations
@@ -20,7 +22,7 @@ LANES_MIN, LANES_MAX = 128, 1_024
 """The bounds of `get_bulk_socket_limit`. Each bulk socket has a descriptor, and buffers of at most 600 KiB."""
 TICKET_BYTES = 32
 TICKET_SECONDS = 5.0
-"""How long a ticket is good."""
+"""How long a ticket is valid."""
 PART = "dwd-part"
 """The gRPC metadata key with which a call asks to be served by a specific device's process."""
 HAS_PARTS = b"\1"
@@ -45,7 +47,10 @@ class BulkMode(StrEnum):
     """Mutual TLS with the nodes' certificates."""
 
     def method(self, name: str) -> str:
-        """Returns this mode's gRPC method name. The names differ, so nodes with different modes fall back to gRPC."""
+        """Returns the name of the gRPC method that issues tickets in this mode.
+
+        The name differs between the modes. If two nodes use different modes, the call fails and the stream uses gRPC.
+        """
         return f"{name}Tls" if self is BulkMode.TLS else name
 
 

@@ -1,7 +1,7 @@
 """Defines the transport (`Carrier`) and encoding (`Codec`) interfaces of a multiplexed stream.
 
-Implementations of `Carrier`: gRPC streams (`dwd.net.rpc.exchange.grpc_carriers`), a pair in memory and a faulty one
-(`tests/support/fakes/carriers.py`). `tests/contract/test_carriers.py` tests their common contract.
+`dwd.net.rpc.exchange.grpc_carriers` implements `Carrier` with gRPC streams. `tests/support/fakes/carriers.py` has an
+in-memory implementation and one that injects faults. `tests/contract/test_carriers.py` tests their common contract.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class Opened(Carrier[Message], Protocol[Message]):
         ...
 
     def cut(self) -> None:
-        """End the stream now, both ways. Reads and writes under way raise. Safe to call twice."""
+        """Aborts the stream in both directions. Reads and writes in progress raise an error. Safe to call twice."""
         ...
 
 

@@ -103,7 +103,10 @@ class RpcClient(Generic[Q, A, T, Message]):
         return future
 
     def look(self) -> int:
-        """Returns how many consecutive calls of this method found requests pending and no new message from the peer."""
+        """Polls for an unresponsive peer, and returns the number of consecutive polls that found it silent.
+
+        The peer is silent if requests are pending and it has sent no message since the previous poll.
+        """
         self._silent_polls = self._silent_polls + 1 if any(True for _ in self._core.waiting) else 0
         return self._silent_polls
 
@@ -113,7 +116,7 @@ class RpcClient(Generic[Q, A, T, Message]):
         self._end_if_finished()
 
     def retire(self) -> None:
-        """Lets the stream end after its last response. No more requests follow."""
+        """Stops accepting requests, and ends the stream once the pending ones are finished."""
         self._core.retire()
         self._end_if_finished()
 
@@ -127,7 +130,7 @@ class RpcClient(Generic[Q, A, T, Message]):
         self._watch.stop()
 
     async def run(self, tasks: Tasks) -> None:
-        """Runs the stream until it ends. The owner runs this as a task, and `tasks` gets a reader and a writer."""
+        """Runs the stream until it ends. Run it as a task. It spawns a reader task and a writer task in `tasks`."""
         reason: DwError = Unavailable("exchange.closed", "the connection to the node was closed")
         carrier: Opened[Message] | None = None
         started: list[asyncio.Task[None]] = []
