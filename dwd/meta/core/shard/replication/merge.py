@@ -73,7 +73,8 @@ def merge_remote(shard: Shard, command: MergeRemote, at: At) -> Receipt:
 def make_maybe_deleted_error() -> Conflict:
     """Returns the error for a remote version that may have been deleted.
 
-    Tombstones have been collected since the version was last known to exist, so a deletion cannot be ruled out.
+    This region has garbage collected tombstones since the version was last known to exist. One of them may have
+    recorded the version's deletion.
     """
     return Conflict(
         "geo.maybe_deleted",
@@ -83,7 +84,7 @@ def make_maybe_deleted_error() -> Conflict:
 
 
 def _validate_merge(shard: Shard, command: MergeRemote, at: At) -> Stamp:
-    """Validates the command, and returns the bucket's horizon: the position of its newest collected tombstone."""
+    """Validates the command, and returns the timestamp of the bucket's newest garbage-collected tombstone."""
     shard.check_key_writable(command.bucket, command.key.encode(), command.bucket_epoch)
     row = shard.tx.row("SELECT horizon FROM shares WHERE bucket = ? AND created = ?", (command.bucket, command.created))
     if row is None:

@@ -1,6 +1,9 @@
 """The shard queries about buckets that are replicated between regions.
 
-Each query is sent to one shard, whose active version must support replication.
+Each version in such a bucket has a replication entry, which is its CRDT state. The entries, in the order of their
+changes, form the bucket's replication feed.
+
+Each query is sent to one shard, whose schema version must support replication.
 """
 
 from __future__ import annotations
@@ -103,7 +106,11 @@ class FindRelatives(ShardQuery[EntriesAnswer]):
 @frozen
 class KeyStateAnswer:
     ready: bool
-    """Whether the shard replicates the bucket with the query's `identity`, and every version has an entry."""
+    """Whether the shard can answer for the bucket.
+
+    It is true if the bucket replicates under the query's `identity` (its ID across regions), and every version has a
+    replication entry.
+    """
     floor: int = 0
     entries: tuple[SharedEntry, ...] = ()
     next_floor: int = 0
@@ -232,7 +239,7 @@ class Sighting:
     """Whether the version matches none of the other region's replication rules."""
     dated: Stamp
     has_replacement: bool = False
-    """Whether this is the tombstone of a resolved conflict whose losing data was kept by writing it again."""
+    """Whether this is the tombstone of a resolved conflict, and the resolution wrote a new object to keep the data."""
 
     @property
     def rank(self) -> tuple[Stamp, Stamp]:
@@ -251,7 +258,8 @@ class TreeAnswer:
 class SumTree(ShardQuery[TreeAnswer]):
     """Asks for the Merkle leaves under `branches`, or for all branch nodes if none are given.
 
-    Fails with Unavailable geo.not_shared until the bucket replicates under this identity and all versions have entries.
+    Fails with Unavailable geo.not_shared until the shard replicates the bucket under `identity`, its ID across regions.
+    It also fails in that way until every version has a replication entry.
     """
 
     bucket: str

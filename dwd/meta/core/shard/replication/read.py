@@ -1,4 +1,4 @@
-"""Answers queries about replicated buckets, and about single keys of them."""
+"""Answers a shard's queries about buckets that are replicated between regions, and about their keys."""
 
 from __future__ import annotations
 
@@ -192,7 +192,7 @@ def _load_entry_data(reader: Reader, bucket: str, entry: SharedEntry, offset: in
 
 
 def read_version_metadata(reader: Reader, row: ObjectRow) -> Content:
-    """Converts an object row to `Content`, and adds the parts of its manifest."""
+    """Converts an object row to `Content`, including the size and checksum of each part of a multipart object."""
     parts = read_objects.read_part_details(reader, row.manifest) if row.part_count else []
     return Content(
         size=row.size,

@@ -1,4 +1,7 @@
-"""Answers queries about conflict records."""
+"""Answers queries about write conflicts between regions.
+
+The write that lost a conflict is kept as a hidden version, called a conflict record, until the conflict is resolved.
+"""
 
 from __future__ import annotations
 

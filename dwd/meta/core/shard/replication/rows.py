@@ -1,4 +1,8 @@
-"""The row types of replicated buckets."""
+"""Defines the row types of buckets that are replicated between regions.
+
+Each version in such a bucket has a replication entry (`SharedEntry`). The entries, in the order of their changes, form
+the bucket's replication feed.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +20,10 @@ HERE = RegionId(0)
 
 @frozen
 class Slot:
-    """Identifies one version of a key. `name` is NULL_VERSION, a stamp or a conflict ID (`dwd.base.versions`)."""
+    """Identifies one version of a key.
+
+    `name` is the version ID: NULL_VERSION, a timestamp, or the ID of a hidden version (`dwd.base.versions`).
+    """
 
     key: str
     name: int
@@ -103,7 +110,8 @@ class Debt:
 class Feed:
     """One region's progress in replicating a bucket.
 
-    The two times say when the next retry of a small and of a large version is due. None means that no retry is queued.
+    `small_due_unix_ms` is when the next delivery retry is due for a version that fits in one block. `large_due_unix_ms`
+    is the same for larger versions. None means that no retry is queued.
     """
 
     region: RegionId

@@ -1,4 +1,4 @@
-"""The tables of replicated buckets. A shard has them from version 12 on."""
+"""Defines the tables for buckets that are replicated between regions. A shard has them from version 12 on."""
 
 from __future__ import annotations
 
@@ -100,12 +100,12 @@ CREATE TABLE debts (
 
 
 def upgrade(tx: Tx) -> None:
-    """Creates a shard's tables. The control group has none."""
+    """Creates the replication tables. Does nothing in a database that is not a shard's."""
     if has_table(tx, "objects"):
         for statement in _STATEMENTS:
             tx.run(statement)
 
 
 def is_supported(reader: Reader) -> bool:
-    """Returns whether the shard's active version has the tables."""
+    """Returns whether the shard's current schema version has the replication tables."""
     return has_version(reader, VERSION)

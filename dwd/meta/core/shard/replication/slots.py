@@ -29,7 +29,10 @@ def find(reader: Reader, bucket: str, slot: Slot) -> versions.Version | None:
 
 
 def insert(shard: Shard, bucket: str, slot: Slot, content: Content, new: objects.NewObject, at: At) -> None:
-    """Inserts a version into a versioned bucket, or inserts a conflict record. The version ID must be unused."""
+    """Inserts a version into a versioned bucket, or a hidden version such as the loser of a conflict.
+
+    The version ID must be unused.
+    """
     displaced = is_hidden_version(slot.name)
     inline_id, inline_bytes = (None, -1) if new.inline is None else (new.inline_id or at.index, len(new.inline))
     if new.inline is not None:
@@ -48,7 +51,10 @@ def insert(shard: Shard, bucket: str, slot: Slot, content: Content, new: objects
 
 
 def remove_version(shard: Shard, bucket: str, slot: Slot, found: versions.Version, at: At, *, keep_as: int = 0) -> None:
-    """Removes a version. Its data is released, or becomes the conflict record with the ID `keep_as`."""
+    """Removes a version and releases its data.
+
+    If `keep_as` is not 0, the data is instead kept as the loser of a conflict, under that version ID.
+    """
     key = slot.key.encode()
     table = versions.table_of(slot.name)
     source = f"{table} {_ONE}" if found.stored else "objects WHERE bucket = ? AND key = ? AND modified = ?"

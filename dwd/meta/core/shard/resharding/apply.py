@@ -1,4 +1,4 @@
-"""Carries out the commands of splits and merges."""
+"""Applies the commands that split and merge shards."""
 
 from __future__ import annotations
 
@@ -38,7 +38,10 @@ def apply(shard: Shard, command: commands.ReshardingCommand, at: At) -> Receipt:
 
 
 def data_voters(configuration: Configuration) -> Configuration:
-    """Returns the voters that store data, without witnesses. They are the first members of the shard's children."""
+    """Returns the Raft voters that store data, which excludes witnesses.
+
+    They become the initial members of the shards that a split or merge creates.
+    """
     return Configuration(members=tuple(voter for voter in configuration.voters() if voter.role is MemberRole.VOTER))
 
 

@@ -28,7 +28,10 @@ INSIDE = "(+bucket, +key) >= (?, ?) AND (+bucket, +key) < (?, ?)"
 
 
 class Bounds(NamedTuple):
-    """The shard keys (`dwd.meta.core.control.rows.shard_key`) in [start, end). The end of the last shard is LAST."""
+    """The range [start, end) of shard keys that a shard owns. The last shard's `end` is LAST.
+
+    A shard key is the bucket name, a zero byte and the object key (`dwd.meta.core.control.rows.shard_key`).
+    """
 
     start: bytes = b""
     end: bytes = LAST

@@ -1,4 +1,8 @@
-"""Commands and queries for splits and merges. A resharding's ID is the group ID of its first child."""
+"""Commands and queries for splitting and merging shards, together called resharding.
+
+The old shards are the parents, and the new shards are the children. The two children of a split are siblings. A
+resharding's ID is the Raft group ID of its first child.
+"""
 
 from __future__ import annotations
 
@@ -56,7 +60,7 @@ class ForgetNames:
     """Deletes this shard's unused references to blocks that other shards own.
 
     It is sent once the owning shards have released these blocks (EndClaims). It is also sent if a third shard still
-    uses the blocks, because that shard will have them released later.
+    uses the blocks. That shard will ask the owners to release them when it no longer does.
     """
 
     names: tuple[BlockId, ...]

@@ -49,7 +49,7 @@ COMBINED = {
 EMPTIED = ("closing", "trimming", "drains", "vigils", "touches")
 """Tables that start empty in the merged shard.
 
-They include the change trackers of restores, so a running restore must start again.
+They include the tables in which a restore job tracks concurrent changes, so a running restore job must start again.
 """
 BY_HAND = (
     *("bounds", "sessions", "answered", "migrations"),
@@ -144,11 +144,11 @@ def _renumber_inline(tx: Tx, after: LogIndex) -> LogIndex:
 def _take_back(shard: Shard, bounds: Bounds) -> None:
     """Turns cross-shard references into ordinary references, for blocks that the merged shard now owns.
 
-    The cross-shard rows remain with a count of 0. That later causes the release of the extra reference (claim) that the
-    owner held for other shards.
+    The owner of such a block holds one extra reference to it, called a claim, on behalf of other shards. The rows in
+    `foreign_names` remain with a count of 0, which later causes that claim to be released.
 
-    A block that only the changelog references has no claim. Its reference stays a cross-shard one if the block's owner
-    has already trimmed that part of the changelog.
+    A block that only the backup changelog references has no claim. So its owner may have trimmed its own changelog and
+    deleted the block's row. The reference then stays a cross-shard one.
     """
     tx = shard.tx
     has_history = tx.row("SELECT 1 FROM history WHERE bucket IS NULL") is not None

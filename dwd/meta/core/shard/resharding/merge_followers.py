@@ -83,9 +83,10 @@ def _merge_feed(tx: Tx, bucket: str, region: int, heads: dict[str, int]) -> None
 
 
 def _merge_bucket_configs(tx: Tx, right: Bounds) -> None:
-    """Merges the configs of strong buckets. The parent with the later federation config revision wins.
+    """Merges the Paxos configurations of strongly consistent buckets.
 
-    A bucket's coordination flags (`PactMark`) come from the parent that owns the start of the bucket's key range.
+    They are taken from the parent that has the later revision of the multi-region (federation) configuration. A
+    bucket's coordination flags (`PactMark`) instead come from the parent that owns the start of the bucket's key range.
     """
     revisions = _read_rows_by_side(tx, "revision FROM {}.write_gate")
     later, earlier = _SIDES if revisions.get("main", (0,)) >= revisions.get("other", (0,)) else reversed(_SIDES)

@@ -1,4 +1,4 @@
-"""Answers the queries for splits and merges."""
+"""Answers the queries that are used to split and merge shards."""
 
 from __future__ import annotations
 

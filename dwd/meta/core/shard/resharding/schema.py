@@ -1,4 +1,4 @@
-"""The tables of splits and merges, from version 15 of a shard on."""
+"""Defines the tables that are used to split and merge shards. A shard has them from version 15 on."""
 
 from __future__ import annotations
 
@@ -59,7 +59,10 @@ CREATE TABLE claims (                  -- each holds one reference, for all othe
 
 
 def upgrade(tx: Tx) -> None:
-    """Creates the tables, in shards only. A shard that was never split starts with unlimited bounds."""
+    """Creates the tables. Does nothing in a database that is not a shard's.
+
+    The shard's key range (`bounds`) starts out as all keys.
+    """
     if has_table(tx, "objects"):
         for statement in _STATEMENTS:
             tx.run(statement)
@@ -67,5 +70,5 @@ def upgrade(tx: Tx) -> None:
 
 
 def is_supported(reader: Reader) -> bool:
-    """Returns whether the shard's active version has the tables."""
+    """Returns whether the shard's current schema version has the tables for splits and merges."""
     return has_version(reader, VERSION)
