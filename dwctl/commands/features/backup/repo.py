@@ -152,7 +152,7 @@ def remove(client: Client, sink: Output, name: RepoArgument, yes: YesFlag = Fals
 
 
 def exit_on_alarms(sink: Output, alarms: Iterable[str]) -> None:
-    """Prints the alarms, and ends the command with 1 if there are any."""
+    """If there are any alarms, prints them and ends the command with exit code 1."""
     if lines := [f"ALARM: {alarm}" for alarm in alarms]:
         sink.note("\n".join(lines))
         raise typer.Exit(Exit.FAILED)

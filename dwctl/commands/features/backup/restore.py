@@ -1,4 +1,8 @@
-"""dwctl restore, dwctl backup take-over, and dwctl backup proof."""
+"""dwctl restore, backup take-over and backup proof: recover data from a backup repository.
+
+`restore` restores objects. `take-over` makes this cluster continue the backups of a lost cluster. `proof` shows what a
+restore recovered and how the content was verified.
+"""
 
 from __future__ import annotations
 
@@ -104,5 +108,5 @@ def proof(
 
 
 def fetch_restore_record(client: Client, job: str) -> dict[str, Any]:
-    """Returns the record of a restore. Raises NotFound."""
+    """Returns the cluster's record of what the restore job `job` recovered, as a dict. Raises NotFound."""
     return as_document(client.ask(client.restores.GetRestore, client.restores_pb.GetRestoreRequest(job=job)))

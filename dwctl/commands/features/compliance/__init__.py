@@ -1,1 +1,1 @@
-"""dwctl compliance and dwctl incident: enforcement, evidence and incident records."""
+"""dwctl compliance and dwctl incident: enforce compliance frameworks, export evidence and record incidents."""

@@ -1,4 +1,7 @@
-"""dwctl compliance controls and report: show a framework's controls, with their current and past status."""
+"""dwctl compliance controls and report: show the current and past status of a compliance framework's controls.
+
+A control is one requirement of a framework such as HIPAA or SOC 2.
+"""
 
 from __future__ import annotations
 

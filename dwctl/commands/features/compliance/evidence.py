@@ -1,4 +1,4 @@
-"""dwctl compliance evidence and verify: export an evidence package, and verify one offline."""
+"""dwctl compliance evidence and verify: export a signed zip file of audit evidence, and verify such a file offline."""
 
 from __future__ import annotations
 

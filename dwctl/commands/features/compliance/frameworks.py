@@ -1,4 +1,7 @@
-"""dwctl compliance enable, disable, status, test and sign-in."""
+"""dwctl compliance enable, disable, status and test: enforce and check compliance frameworks such as HIPAA.
+
+The module also has `dwctl compliance sign-in`, which starts a new session after an idle timeout.
+"""
 
 from __future__ import annotations
 

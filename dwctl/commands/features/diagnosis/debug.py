@@ -124,9 +124,10 @@ def _run_benchmark(client: Client, node: NodeEntry, part: Part) -> perf_page.Mea
 
 
 def _select_nodes(client: Client, wanted: Sequence[str] | None) -> list[NodeEntry]:
-    """Returns the requested nodes, or all nodes, sorted by name.
+    """Returns the nodes named in `wanted`, or all nodes if it is empty, sorted by name.
 
-    Falls back to the context's node list if the cluster is unavailable. Raises NotFound for an unknown node.
+    If the cluster is unavailable, uses the node list that dwctl has saved locally for it. Raises NotFound for an
+    unknown node.
     """
     try:
         reported = cluster_status(client).nodes

@@ -17,7 +17,10 @@ _RESOURCE_HELP = (
     "ambiguous, prefix it with its kind, as in bucket/n2."
 )
 WHY_SECONDS = 2 * STATUS_SECONDS
-"""The request timeout. It covers two steps: the node fetches the cluster status, then the resource and its events."""
+"""The timeout of the Explain request.
+
+It allows for two steps on the node: fetching the cluster status, and then fetching the resource and its events.
+"""
 
 
 def why(client: Client, sink: Output, thing: Annotated[str, typer.Argument(metavar="ID", help=_RESOURCE_HELP)]) -> None:

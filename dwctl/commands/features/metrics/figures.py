@@ -28,7 +28,7 @@ def choose_display_unit(value: float, unit: str) -> tuple[float, str]:
 
 
 def format_metric_value(value: float, unit: str) -> str:
-    """Renders three significant digits: "12.3 MiB/s", "4.5 ms", "1.2k"."""
+    """Formats a value with three significant digits and a unit, such as "12.3 MiB/s", "4.5 ms" or "1.2k"."""
     size, name = choose_display_unit(value, unit)
     scaled = value / size
     decimals = min(6, max(0, 2 - math.floor(math.log10(abs(scaled))))) if scaled else 0

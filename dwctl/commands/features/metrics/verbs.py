@@ -1,4 +1,4 @@
-"""dwctl metrics: list, query, graph."""
+"""dwctl metrics list, query and graph: list the metrics that the nodes record, and show their stored history."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""dwctl sql running, history, cancel and usage."""
+"""dwctl sql running, history, cancel and usage: list and cancel SQL queries, and show each user's scanned bytes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Sends one query, and shows its progress, its result and its errors."""
+"""Sends one SQL query to a node, and shows the query's progress, result and errors."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""dwctl upgrade plan and start. Both take the same options, so the plan matches the upgrade that runs."""
+"""dwctl upgrade plan and start: preview and start a rolling upgrade of the cluster.
+
+Both commands take the same rollout options, so the plan matches the upgrade that runs.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""dwctl upgrade status, pause, resume, rollback, finalize and history."""
+"""dwctl upgrade status, pause, resume, rollback, finalize and history: follow and control rolling upgrades."""
 
 from __future__ import annotations
 

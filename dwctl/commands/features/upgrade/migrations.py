@@ -1,4 +1,7 @@
-"""dwctl upgrade migrations: lists the data migrations that finalizing runs, and tests them on copies."""
+"""dwctl upgrade migrations: lists the data migrations that run when an upgrade is finalized.
+
+With --dry-run, it also tests the pending migrations on copies of the data.
+"""
 
 from __future__ import annotations
 

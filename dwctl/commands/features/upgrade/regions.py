@@ -1,4 +1,4 @@
-"""dwctl upgrade regions: upgrades one region at a time, while the other regions serve its clients."""
+"""dwctl upgrade regions: upgrades one region at a time, while the other regions serve that region's clients."""
 
 from __future__ import annotations
 
