@@ -164,6 +164,9 @@ class SampleWorker:
                 )
                 return False
             sample.bad.extend(mismatched)
+        elif not sample.bad:  # too many devices are unavailable to decode the block
+            _SAMPLED.add(1, outcome="unavailable")
+            return False
         if sample.bad:  # the report has no effect if a concurrent delete or move changed the row
             for index in sample.bad:
                 self._reports.add(row, Owner(bucket=owned.bucket, key=owned.key), index, "sample")
