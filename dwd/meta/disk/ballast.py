@@ -15,7 +15,8 @@ from dwd.runtime.files import Files
 KEPT_FOR_START = 1 / 8
 """The fraction of the ballast file that is released only at the node's next start.
 
-This part is held back because another program may take all the space that the running node frees.
+Another program may take all the space that the running node frees. Keeping this part back leaves the node enough space
+to start again.
 """
 
 

@@ -59,7 +59,8 @@ class DiskMonitor:
     def available(self) -> int:
         """The bytes that new objects can use.
 
-        Free database pages count only while the file system has space too, because the Raft log cannot use them.
+        Free pages inside the databases count only while the file system has space too. New objects also need space in
+        the Raft log, which cannot use those pages.
         """
         return max(
             0, min(self.free + self.reusable - disk_reserve_bytes(self.total), self.free - ballast_bytes(self.total))

@@ -16,7 +16,7 @@ from dwd.runtime.worker import Progress
 
 
 class DiskReportWorker:
-    """Publishes this node's disk shortage in the control group.
+    """Publishes this node's disk shortage in the control group, which is the Raft group for cluster-wide state.
 
     A shard accepts new objects while a majority of its voters has space, so one full node does not stop writes.
     """

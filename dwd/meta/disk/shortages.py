@@ -1,9 +1,10 @@
 """Refuses new objects in shards whose metadata disks are full. Every process of every node makes this check.
 
-A node that is low on space reports this in a record of the control group. Only commands that store objects are refused.
+A node that is low on space reports this in a record of the control group, the Raft group for cluster-wide state. Only
+commands that store objects are refused.
 
-The check runs before a command is proposed, not when it is applied. Replicas may see different reports, and must still
-apply each log entry in the same way.
+The check runs before a command is proposed, not when it is applied. Replicas may see different reports, so a check at
+apply time could make them diverge.
 """
 
 from __future__ import annotations

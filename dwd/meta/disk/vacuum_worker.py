@@ -18,7 +18,7 @@ LOW_SECONDS, ROOMY_SECONDS = 2.0, 60.0
 
 
 class VacuumWorker:
-    """Vacuums one database at a time, in steps, without waking hibernating groups."""
+    """Vacuums one Raft group's database at a time, in steps. It does not wake idle (hibernating) Raft groups."""
 
     name = "meta.vacuum"
 

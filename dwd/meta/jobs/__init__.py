@@ -1,4 +1,4 @@
-"""Durable jobs: long-running work that any node can resume after its runner dies.
+"""Durable jobs: long-running work that any node can resume after the node that ran it dies.
 
-Calls enter through `store.JobStore`. `runner.JobRunner` leases the jobs and runs their steps.
+Other code starts and manages jobs through `store.JobStore`. `runner.JobRunner` leases the jobs and runs their steps.
 """

@@ -1,4 +1,4 @@
-"""Makes shards refuse commands from the nodes that ran a job before its current runner."""
+"""Makes shards refuse a job's commands from every node that ran the job before the current lease holder."""
 
 from __future__ import annotations
 

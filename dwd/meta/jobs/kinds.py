@@ -32,7 +32,10 @@ class LeaseLost(Conflict):
 
 
 class RunningJob(Protocol):
-    """A job leased by this node. Methods raise proposal errors, or LeaseLost once the lease is gone."""
+    """A job leased by this node.
+
+    Its methods raise the errors of a Raft proposal, or LeaseLost once the lease is gone.
+    """
 
     @property
     def id(self) -> JobId: ...
@@ -82,11 +85,14 @@ class RunningJob(Protocol):
         ...
 
     async def control(self, command: ControlCommand) -> Receipt:
-        """Proposes a command to the control group under this lease."""
+        """Proposes a command to the control Raft group under this lease."""
         ...
 
     async def record(self, event: RecordEvent) -> None:
-        """Adds an event to the history on behalf of this job. Repeating the step does not duplicate it."""
+        """Adds an event to the cluster's event history on behalf of this job.
+
+        Repeating the step does not duplicate the event.
+        """
         ...
 
     async def shard(self, group: GroupId, command: ShardCommand) -> Receipt:
@@ -120,8 +126,8 @@ class Queued(Protocol):
 class JobKind(Protocol):
     """Implements one kind of job.
 
-    Methods raise DwError. A retryable error is shown as the job's blocker and retried, within the limits of
-    `dwd.meta.jobs.core.retries`. Any other error fails the job.
+    Methods raise DwError. A retryable error is shown to users as the reason why the job is waiting (its blocker). The
+    step is then retried, within the limits of `dwd.meta.jobs.core.retries`. Any other error fails the job.
     """
 
     @property

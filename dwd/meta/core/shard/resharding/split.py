@@ -32,9 +32,9 @@ _BY_BUCKET = {"shares": "own != 0", "feeds": "TRUE", "cursors": "TRUE"}
 Each table maps to an extra SQL condition that a row must meet to be deleted. Both children keep the rows of the bucket
 that contains the split point, and resume from them.
 
-A `shares` row with `own` = 0 belongs to a bucket whose replication state is partly deleted. That row stays until the
-deletion ends. The bucket's Merkle leaves no longer match its entries, so the trim could not correctly subtract the
-entries from them.
+The table `shares` has one row for each replicated bucket. A row with `own` = 0 means that the bucket's replication
+state is partly deleted, and the row stays until that deletion ends. Such a bucket's Merkle leaves no longer match its
+replication entries. The module `trim` could not correctly subtract the entries from the leaves.
 """
 
 
@@ -66,6 +66,8 @@ def become_child(tx: Tx, bounds: Bounds, cut: bytes) -> None:
 
 
 def _find_buckets_outside(tx: Tx, table: LiteralString, bounds: Bounds) -> list[tuple[str]]:
-    """Returns the table's buckets that lie outside `bounds`. Webhook cursors have no bucket, and are skipped."""
+    """Returns the table's buckets that lie outside `bounds`. Rows without a bucket, such as webhook cursors, are
+    skipped.
+    """
     buckets = tx.rows(f"SELECT DISTINCT bucket FROM {table} WHERE bucket != ''")
     return [(bucket,) for (bucket,) in buckets if not bounds.overlaps_bucket(bucket)]

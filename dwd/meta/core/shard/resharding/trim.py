@@ -114,7 +114,10 @@ class _Walk:
 
 
 class _Claims:
-    """A trim stage that runs the cleanup queue until the blocks of the sibling's large objects are marked as in use."""
+    """A trim stage that marks the blocks of the sibling's large objects as used by the sibling.
+
+    Earlier stages put that work in the shard's cleanup queue. This stage runs the queue until no such work is left.
+    """
 
     def step(self, shard: Shard, budget: int, at: At) -> tuple[int, bool]:
         if shard.tx.row("SELECT 1 FROM drains WHERE kind = ?", (drain.DrainKind.CLAIM,)) is None:
@@ -182,7 +185,11 @@ def _trim_upload(shard: Shard, row: Row, _at: At) -> int:
 
 
 def _trim_leased_list(shard: Shard, row: Row, _at: At) -> int:
-    """Discards a staged list. It needs no claims, because all its blocks were written for its own key."""
+    """Discards the temporary block list of an upload that now belongs to the sibling.
+
+    No block has to be kept for the sibling, because all the list's blocks were written for the upload's own key. So the
+    sibling owns them.
+    """
     drain.discard_list(shard, row[0])
     return 0
 

@@ -60,13 +60,14 @@ class StageSaved:
 
 @frozen
 class VersionPlacement:
-    """A version to restore under an unused version ID. Its data is `inline`, one `block`, or was staged.
+    """A version to restore under an unused version ID. Its data is in `inline`, in one `block`, or was sent with
+    StageSaved.
 
-    If `over` is set, the version instead supersedes the key's latest version, whose stamp must still equal `over`. A
-    versioned bucket then gets a new version, so nothing is lost.
+    If `over` is set, the version instead supersedes the key's latest version, whose timestamp must still equal `over`.
+    A versioned bucket then gets a new version, so nothing is lost.
 
-    If `repairs` is set, only the data of an otherwise identical version is replaced, so no lock is broken. Daemons
-    before REPAIR_VERSION ignore this flag.
+    If `repairs` is set, only the data of an otherwise identical version is replaced, so no object lock is violated.
+    Daemons before REPAIR_VERSION ignore this flag.
     """
 
     slot: Slot
@@ -82,9 +83,8 @@ class VersionPlacement:
 class PlaceVersions:
     """Restores versions, skipping those that already exist or that clients changed meanwhile.
 
-    The blocks of skipped versions are garbage collected. Receipt.count is the number restored.
-
-    Refused: InvalidArgument; Conflict meta.no_vigil; Busy geo.content_needed; Unavailable restore.clock_behind.
+    The blocks of skipped versions are garbage collected. Receipt.count is the number restored. Fails with
+    InvalidArgument, Conflict meta.no_vigil, Busy geo.content_needed or Unavailable restore.clock_behind.
     """
 
     job: JobId
@@ -148,8 +148,9 @@ PlacingCommand = OpenVigil | CloseVigil | StageSaved | PlaceVersions
 
 
 def make_staging_id(job: JobId, *, over: bool) -> Stamp:
-    """Returns a substitute for a write's ID (dot), from which a restore derives unique IDs for its block lists.
+    """Returns the value that a restore job uses as `StageRemote.dot`.
 
-    The value is far below the ID of any real write.
+    That field normally holds the ID of a replicated write, and the IDs of the temporary block lists are derived from
+    it. This value is unique to the job, and is far below the ID of any real write.
     """
     return Stamp(job << 1 | over)

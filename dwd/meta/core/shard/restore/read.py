@@ -26,7 +26,7 @@ ROW_BYTES = 128
 def inspect(reader: Reader, query: InspectVersions) -> InspectionAnswer:
     """Returns the current state of the versions that a restore will write.
 
-    Raises Unavailable if the shard's version has no change trackers yet.
+    Raises Unavailable if the shard's schema is too old to track changes during a restore.
     """
     if not has_version(reader, trackers.VERSION):
         raise Unavailable("meta.version_needed", f"a restore needs version {trackers.VERSION} of a shard")
@@ -46,9 +46,9 @@ def inspect(reader: Reader, query: InspectVersions) -> InspectionAnswer:
 
 
 def find_existing_version(reader: Reader, bucket: str, slot: Slot, modified: int) -> versions.Version | None:
-    """Returns the version that `slot` identifies, or else the key's version with the stamp `modified`.
+    """Returns the version that `slot` identifies, or else the key's version with the timestamp `modified`.
 
-    Either would collide with a restored version, because no two versions of a key may share a stamp.
+    Either would collide with a restored version, because no two versions of a key may share a timestamp.
     """
     key = slot.key.encode()
     version = versions.find(reader, bucket, key, slot.name)

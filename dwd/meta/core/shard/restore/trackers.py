@@ -1,10 +1,11 @@
 """Records which versions clients change during a restore, so that the restore neither overwrites nor revives them.
 
-    vigils    job | bucket, prefix, since (a log index)
-    touches   job, bucket, key, name
+Each restore job opens a change tracker, which tables and commands call a "vigil". Two tables exist from shard version
+13 on:
 
-`vigils` has one row for each change tracker, which tables and commands call a "vigil". `touches` has one row for each
-changed version, whose version ID is `name`. Both tables exist from shard version 13 on.
+* `vigils` has one row for each tracker: its `job`, the `bucket` and `prefix` that it covers, and the log index `since`
+  at which it began;
+* `touches` has one row (`job`, `bucket`, `key`, `name`) for each changed version, where `name` is the version ID.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ _KEY = "job, bucket, key, name"
 
 
 def upgrade(tx: Tx) -> None:
-    """Creates a shard's tables. The control group has none."""
+    """Creates the tables `vigils` and `touches`. Does nothing in a database that is not a shard's."""
     if has_table(tx, "objects"):
         tx.run(
             "CREATE TABLE vigils (job INTEGER PRIMARY KEY, bucket TEXT NOT NULL, prefix BLOB NOT NULL,"
@@ -85,7 +86,7 @@ class ChangeTrackers:
 
 
 def read_start_index(reader: Reader, job: int) -> int:
-    """Returns the log index at which a job's tracker began, or 0 where it has none."""
+    """Returns the log index at which a job's tracker began, or 0 if the job has no open tracker."""
     return int((reader.row("SELECT since FROM vigils WHERE job = ?", (job,)) or (0,))[0])
 
 
@@ -97,6 +98,6 @@ def is_touched(reader: Reader, job: int, bucket: str, key: bytes, name: int) -> 
 
 
 def count_changed_versions(reader: Reader, job: int, limit: int) -> int:
-    """Returns how many versions a tracker has noted, up to `limit`."""
+    """Returns how many changed versions the job's tracker has recorded, up to `limit`."""
     ((total,),) = reader.rows("SELECT count(*) FROM (SELECT 1 FROM touches WHERE job = ? LIMIT ?)", (job, limit))
     return int(total)

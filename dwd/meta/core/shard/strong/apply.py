@@ -54,8 +54,9 @@ def apply(shard: Shard, command: commands.StrongCommand, at: At) -> Receipt:
 def check_strong_write(shard: Shard, command: ShardCommand) -> ShardCommand:
     """Checks that a command does not bypass Paxos for a strong bucket.
 
-    Returns the command, with its quota reduced by the undecided writes (drafts). Raises if it would change a strong
-    bucket's object without a vote, or if its `era` does not match the bucket's config.
+    Returns the command, with its quota reduced by the writes that Paxos has not decided yet. Raises Unavailable if
+    `command.era` differs from the epoch of the bucket's Paxos config. Also raises if the command would change a strong
+    bucket's object without a Paxos vote.
     """
     if isinstance(command, Draftable):
         if command.era != bucket_configs.config_epoch_of(shard, command.bucket):

@@ -1,7 +1,7 @@
-"""Stores a shard's copy of the configs of strong (linearizable) buckets.
+"""Stores a shard's copy of the Paxos configs of strong (linearizable) buckets.
 
 Config changes go through the shard's own Raft log, in order with its writes and Paxos votes. So all replicas check a
-write against the same config, even if a node's copy of the control group lags.
+write against the same config. That holds even if a node's copy of the cluster-wide state (the control Raft group) lags.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _FOLLOW = "INSERT INTO pacts VALUES (?, ?, ?, ?, ?, 0, 0, 0, 0) ON CONFLICT (era
 
 
 def update_configs(shard: Shard, command: SetWriteGate) -> None:
-    """Stores the strong-bucket configs that come with a new revision of the federation config.
+    """Stores the strong-bucket configs that come with a new revision of the multi-region (federation) config.
 
     It does nothing if the shard already has that revision or a later one.
     """

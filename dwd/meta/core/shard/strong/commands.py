@@ -22,10 +22,11 @@ COUNT_VOTES_VERSION = 19
 class CastVote:
     """Asks the shard for a Paxos vote on a key: a prepare request, or an accept request if `decree` is set.
 
-    `draft` identifies the pending write that the proposer wants decided.
+    `draft` identifies the pending write that the proposer wants decided. Receipt.existed says whether the vote was
+    granted, and Receipt.count is the highest promised ballot.
 
-    Receipt.existed says whether the vote was granted, and Receipt.count is the highest promise. Fails with Unavailable
-    geo.clock_ahead if the draft is from the future, or geo.strong_changing if the bucket's config is closing.
+    Fails with Unavailable geo.clock_ahead if the draft's timestamp is too far ahead of the local clock. Fails with
+    Unavailable geo.strong_changing if `draft` is set while the bucket's config is closing.
     """
 
     bucket: str
@@ -40,7 +41,8 @@ class CastVote:
 class EnactDecree:
     """Records that a Paxos value was chosen, and makes it visible to clients.
 
-    Receipt.existed is set if this value or a later one is visible. Otherwise its data is not in this region.
+    Receipt.existed is set if this value or a later one is now visible. If it is not set, this region lacks the value's
+    data.
     """
 
     bucket: str
@@ -180,7 +182,7 @@ class GetFooting(ShardQuery[Footing]):
 
 @frozen
 class NewsPage:
-    """A page of keys, each with a ballot accepted for it, in key order. If it has NEWS_MAX, there may be more."""
+    """A page of keys in order, each with a ballot accepted for it. A page of NEWS_MAX items may be followed by more."""
 
     news: tuple[KeyNews, ...]
 

@@ -1,4 +1,4 @@
-"""Answers the queries for strong buckets."""
+"""Answers a shard's queries for strong buckets, whose keys are linearizable across regions through Paxos."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from dwd.meta.core.shard.strong.rows import Decree, KeyNews, NamedVote, OldDraft
 from dwd.meta.core.tx import Reader
 
 OLD_DRAFTS_MAX = 8
-"""The most drafts of one strong bucket in one answer."""
+"""The most drafts (writes that Paxos has not decided) of one strong bucket in one answer."""
 _NEWS = "SELECT key, ballot FROM news WHERE era = ? AND region = ? AND key >= ? AND key < ? ORDER BY key LIMIT ?"
 _VOTED = "SELECT key FROM votes WHERE era = ? AND key >= ? AND key < ? ORDER BY key LIMIT ?"
 _UNUSED = """
@@ -28,7 +28,11 @@ _OLD = "SELECT key, stamp FROM drafts WHERE bucket = ? AND key >= ? AND key < ? 
 
 
 def answer(reader: Reader, query: commands.StrongQuery) -> object:
-    """Runs a query. Raises Unavailable if the shard has no strong-bucket tables, or lacks the named config."""
+    """Runs a query.
+
+    Raises Unavailable if the shard has no tables for strong buckets, or lacks the bucket config with the epoch
+    `query.era`.
+    """
     if not schema.is_supported(reader):
         raise Unavailable("meta.version_needed", f"regions need version {schema.VERSION} of a shard")
     if isinstance(query, commands.GetPactChores):

@@ -1,4 +1,4 @@
-"""The Paxos values and acceptor state of strong buckets."""
+"""Defines the Paxos values and acceptor state of strong buckets, whose keys are linearizable across regions."""
 
 from __future__ import annotations
 
@@ -37,7 +37,8 @@ class DraftVerdict:
 class Decree:
     """A Paxos value: the state of one key.
 
-    Every region stores this write ID (`dot`) and version vector in the key's replication entry.
+    `dot` is a write ID, and `vector` is a version vector. A region that makes the value visible stores both in the
+    key's CRDT state, which ordinary replication uses.
     """
 
     dot: Stamp = NO_DOT
@@ -110,7 +111,7 @@ class PactMark(IntEnum):
     VOUCHED = 1
     """Set by a running node to confirm that the region has lost no Paxos votes."""
     RECOUNT = 2
-    """Another acceptor may have lost votes that this region's proposers are counting toward a majority."""
+    """Set when another acceptor may have lost votes that this region's proposers are counting toward a majority."""
     FOUNDED = 3
     """Set once this region has the objects that were written before the bucket became strongly consistent."""
 

@@ -47,7 +47,7 @@ CREATE TABLE news (
 
 
 def upgrade(tx: Tx) -> None:
-    """Creates the tables, in shards only."""
+    """Creates the tables for strongly consistent buckets. Does nothing in a database that is not a shard's."""
     if has_table(tx, "objects"):
         for statement in _STATEMENTS:
             tx.run(statement)
