@@ -23,7 +23,7 @@ class Receipt:
 
     @property
     def version_id(self) -> int:
-        """`count` as the ID of the object version or draft that the command wrote or deleted."""
+        """The ID of the object version or pending write that the command wrote or deleted, stored in `count`."""
         return self.count
 
     @property

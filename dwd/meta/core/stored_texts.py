@@ -1,11 +1,12 @@
 """Rewords stored error messages and events for display.
 
-The error of a refused command is stored in the client's session, and events are stored in the events table. Both are
-part of the state hash that replicas compare, so replicas of different releases must write the same bytes. To improve
-the wording, change it here, never in the code that creates the error or event.
+The error of a refused command is stored in the sender's Raft client session, and events are stored in the events table.
+Both are part of the state hash that replicas compare, so replicas of different releases must write the same bytes. To
+improve the wording, change it here, never in the code that creates the error or event.
 
 The mappings in this module translate a stored template to the template that is shown. The first match wins. `{0}`,
 `{1}` and so on stand for any text.
+
 Invariant: code that applies a command never calls this module, so reworded text is never stored.
 """
 

@@ -21,7 +21,7 @@ Row = tuple[Any, ...]
 
 
 class StatementFailed(Conflict):
-    """A statement failed because of the rows it touched. Every replica fails with the same message."""
+    """An SQL statement failed because of the data in its rows. Every replica fails with the same message."""
 
 
 class Reader(Protocol):
@@ -86,6 +86,6 @@ def is_control(reader: Reader) -> bool:
 
 
 def has_version(reader: Reader, version: int) -> bool:
-    """Returns whether the group's active version is at least `version` (see `dwd.meta.core.versions`)."""
+    """Returns whether the Raft group's schema is at `version` or later (see `dwd.meta.core.versions`)."""
     row = reader.row("SELECT version FROM position")
     return row is not None and row[0] >= version

@@ -1,8 +1,9 @@
-"""Applies the commands that change a group's active version or migrate its rows.
+"""Applies the commands that change a Raft group's active version (its schema version) or migrate its rows.
 
-Invariant: whether a command is refused depends only on the database, so all replicas decide alike. If instead this
-binary cannot apply the command, for example because it lacks the version, it raises VersionRefused. That stops this
-replica and does not affect the others.
+Invariant: whether a command is refused depends only on the database, so all replicas decide alike.
+
+A binary that cannot apply a command, for example because it lacks the new version, must therefore not refuse it. It
+raises VersionRefused instead, which stops this replica and does not affect the others.
 """
 
 from __future__ import annotations

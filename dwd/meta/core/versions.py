@@ -1,14 +1,13 @@
-"""Lists the group versions that this binary supports, and the database upgrade to each.
+"""Lists the schema versions of Raft groups that this binary supports, and the database upgrade to each.
 
 Every group stores its active version, which a `SetVersion` command in its log raises by one. Command behavior and table
 schemas depend only on the active version, never on the binary. Different releases therefore produce the same rows from
 the same log.
 
-A new group starts at OLDEST with the tables in `schema/*.sql`. The exception is the audit log's group, which starts at
-a later version. Migrations must handle all three kinds of groups: the control group, shards, and the audit log's group.
-
-Up to version 17, each upgrade is an irreversible function. Later versions use migrations (`dwd.meta.core.migrations`)
-and can be rolled back.
+There are three kinds of groups: the control group (cluster-wide state), shards (object metadata), and the audit log's
+group. Migrations must handle all three. A new group starts at OLDEST with the tables in `schema/*.sql`, except that the
+audit log's group starts at a later version. Up to version 17, each upgrade is an irreversible function. Later versions
+use migrations (`dwd.meta.core.migrations`) and can be rolled back.
 
 Hazard: every replica must get the same result from an upgrade. An upgrade may therefore depend only on the rows in its
 transaction, and must never change once released.

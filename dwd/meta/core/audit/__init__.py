@@ -1,4 +1,4 @@
-"""The audit log's state machine (the group `audit`): its commands, rows and queries.
+"""Implements the state machine of the Raft group `audit`, which stores the audit log.
 
-`dwd.features.audit.recording` uses it.
+`dwd.features.audit.recording` uses its commands and queries.
 """

@@ -1,12 +1,13 @@
 """Encodes audit records for storage and for query answers.
 
-A chunk is a run of consecutive records that are stored in one row. A span is a run of chunks that share one entry in
-the search index. Numbers are big-endian.
+A chunk is a run of consecutive records that are stored in one database row. A span is a run of chunks that share one
+entry in the search index. That entry lists the span's search terms, which are the distinct values of its events'
+`INDEXED` fields. Numbers are big-endian.
 
     a chunk          for each event: u32 length | event
-    a span's terms   for each distinct value of its events' `INDEXED` fields: u32 CRC-32 of the value
-    an answer        for each record:
-                     u64 sequence | u64 stamp | u64 node | 32 bytes previous hash | 32 bytes hash | u32 length | event
+    a span's terms   for each search term: u32 CRC-32 of the term
+    a query answer   for each record: u64 sequence | u64 timestamp | u64 node |
+                     32 bytes previous hash | 32 bytes hash | u32 length | event
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""The commands and queries of the group `audit`. Wire names call the audit log "trail" and an event "act"."""
+"""Defines the commands and queries of the Raft group `audit`, which stores the audit log.
+
+Names on the wire call the audit log a "trail", and an audit event an "act".
+"""
 
 from __future__ import annotations
 
@@ -8,22 +11,22 @@ from dwd.base.ids import LogIndex, NodeId, Stamp
 from dwd.meta.core.query import StaleQuery
 
 VERSION = 17
-"""The control group version from which the audit group can be created."""
+"""The version that the control Raft group must have reached before the audit group can be created."""
 RENEWAL_VERSION = 19
 """The first control group version in which all nodes support key changes, log restarts and new segment folders."""
 FOUNDED_KIND = "trail-group"
-"""The kind of control record that marks the audit group as created.
+"""The kind of the record, stored in the control Raft group, that marks the audit group as created.
 
-Until that record exists, the audit group accepts no members or records.
+Until that record exists, the audit group accepts no members or audit events.
 """
 
 
 @frozen
 class AppendActs:
-    """Appends encoded audit events. Fails with InvalidArgument audit.malformed.
+    """Appends a batch of encoded audit events. Fails with InvalidArgument audit.malformed.
 
-    A stream sends one batch at a time, with increasing numbers. A repeated batch changes nothing, and its receipt has
-    `existed` set.
+    `stream` identifies the sender, which sends one batch at a time and gives each a higher `number`. A repeated batch
+    changes nothing, and its receipt has `existed` set.
     """
 
     node: NodeId
@@ -82,7 +85,7 @@ class TrailHead:
     signed: int
     cut: int
     rooted: int
-    """The last record that a signed root covers."""
+    """The sequence number of the last record that a signed Merkle root covers."""
 
 
 @frozen
@@ -101,9 +104,10 @@ class Selection:
 
 @frozen
 class SelectRecords(StaleQuery[Selection]):
-    """Asks for the records from `first` to `last` that match. All replicas that have them give the same answer.
+    """Asks for the records numbered `first` to `last` that match the filters below.
 
-    Raises NotFound audit.trimmed, and Corrupt if a row breaks the hash chain.
+    All replicas that have those records give the same answer. Raises NotFound audit.trimmed if record `first` has been
+    deleted, and Corrupt if the hash chain is broken.
     """
 
     first: int

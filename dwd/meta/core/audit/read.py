@@ -1,9 +1,10 @@
 """Answers queries about the audit log, whose records are stored in hash-chained batches (chunks).
 
 Invariants:
-* a record is returned only after its whole chunk is verified. The chunk's last hash must match the one stored with the
-  next chunk, or with the head of the log;
-* the end of a result page depends only on the query and the records, so the answers of replicas can be compared.
+* A record is returned only after its whole chunk is verified. The chunk's last hash must match the one stored with the
+  next chunk, or with the head of the log.
+* Where a result page ends depends only on the query and the records. All replicas therefore return the same page, so
+  their answers can be compared.
 """
 
 from __future__ import annotations

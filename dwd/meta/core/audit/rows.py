@@ -1,4 +1,4 @@
-"""Reads the audit log rows that both commands and queries need."""
+"""Reads the audit log's state from its database: the head of the log, the Merkle roots, the size and the voters."""
 
 from __future__ import annotations
 

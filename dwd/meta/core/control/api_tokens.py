@@ -20,7 +20,7 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At, Reader, Row, Tx, has_version, is_control
 
 VERSION = 6
-"""The first version of the control group that has API tokens."""
+"""The first schema version of the control Raft group that has API tokens."""
 TOKENS_MAX = 10_000
 SINGLE_SIGN_ON = "oidc/"
 """The prefix of `created_by` for tokens issued by single sign-on.
@@ -28,7 +28,7 @@ SINGLE_SIGN_ON = "oidc/"
 The rest of that field names the identity provider and the subject who signed in.
 """
 SIGN_ON_RECORDS = "operator.sign_on"
-"""The kind of record that says who may sign in through a provider."""
+"""The path prefix, in the `records` table, of the entries that say who may sign in through each identity provider."""
 SCOPES_MAX = 32
 DIGEST_BYTES = 32
 PAGE_MAX = 1_000

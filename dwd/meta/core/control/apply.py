@@ -1,4 +1,4 @@
-"""Dispatches each command of the control group to its handler."""
+"""Dispatches each command of the control group, the Raft group for cluster-wide state, to its handler."""
 
 from __future__ import annotations
 

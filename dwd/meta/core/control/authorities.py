@@ -27,7 +27,7 @@ _NAME = re.compile(r"[0-9a-f]{16}")
 
 
 def add_table(tx: Tx) -> None:
-    """Creates the table of CAs in the control group. Does nothing in other groups."""
+    """Creates the table of CAs in the control Raft group. Does nothing in other groups."""
     if has_table(tx, "cluster"):
         tx.run(
             "CREATE TABLE authorities (name TEXT PRIMARY KEY, certificate BLOB NOT NULL, sealed_key BLOB NOT NULL,"
@@ -114,7 +114,10 @@ def _insert_authority(
 
 
 def _require_members(control: Control, nodes: tuple[NodeId, ...]) -> None:
-    """Raises Conflict if a node joined since the caller's check, because it may not trust the CA yet."""
+    """Raises Conflict if the cluster has a node that is not in `nodes`, the nodes that the caller has checked.
+
+    Such a node joined after that check, and may not trust the CA yet.
+    """
     members = {row[0] for row in control.tx.rows("SELECT node FROM nodes")}
     if not members <= set(nodes):
         raise Conflict("meta.authority_changed", "nodes came meanwhile")

@@ -1,4 +1,8 @@
-"""Types that declare whether backups include a control group table or a kind of record, and if not, why."""
+"""Defines the types that declare whether backups include a piece of cluster-wide state, and if not, why.
+
+Such a piece is a table or a kind of record in the control Raft group. "The lost cluster" is the cluster that wrote the
+backup being restored.
+"""
 
 from __future__ import annotations
 
@@ -12,9 +16,9 @@ class Resumed(Enum):
 
     AT_ONCE = "at once"
     ON_CONNECT = "on connect"
-    """For records that send data to other servers."""
+    """Paused until the operator enables outgoing connections. For records that send data to other servers."""
     ON_TAKE_OVER = "on take-over"
-    """For records that write to the lost cluster's backup repositories."""
+    """Paused until this cluster takes over the lost cluster's backup repositories. For records that write to them."""
 
 
 @frozen(kw_only=False)
@@ -24,7 +28,7 @@ class Saved:
     noun: str
     resumed: Resumed = Resumed.AT_ONCE
     progress: tuple[str, ...] = ()
-    """The fields that change automatically. Backups omit them, so that their changes do not cause a new archive."""
+    """The fields that change automatically. Backups omit them, so that their changes do not trigger a new backup."""
     bucket_stamp: str = ""
     """The field that holds a bucket's creation timestamp. A restore sets it to the restored bucket's timestamp."""
     merged: bool = False

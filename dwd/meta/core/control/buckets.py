@@ -122,11 +122,11 @@ def _check_at_rest(control: Control, at_rest: AtRest) -> None:
 
 
 def begin_delete_bucket(control: Control, command: BeginDeleteBucket, at: At) -> Receipt:
-    """Marks a bucket as being deleted, and gives it a new epoch.
+    """Marks a bucket as being deleted, and gives it a new epoch, which is the log index of this command.
 
     Every write carries the bucket epoch that its sender read, so shards can reject writes from before the deletion
-    began. Shards also reject an UnsealBucket with an older epoch. So a delayed one, from an earlier deletion that was
-    canceled, cannot reopen the bucket.
+    began. Canceling a deletion sends UnsealBucket to the shards to allow writes again. Shards reject that command if
+    its epoch is older. A delayed UnsealBucket from an earlier, canceled deletion therefore cannot reopen the bucket.
     """
     if command.epoch:
         _require_deleting(control, command.name, command.epoch)

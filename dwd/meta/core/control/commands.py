@@ -1,7 +1,11 @@
-"""The commands of the control group.
+"""Defines the commands of the control group, which is the Raft group for cluster-wide state.
 
-Each is fully validated before its first write. A refusal is committed and stored like any other result. Repeating a
-command that already took effect succeeds without changes, if it can be recognized as a repeat.
+Each command is fully validated before its first write. "Refused:" lists the errors with which it can be rejected. A
+refusal is committed and stored like any other result. Repeating a command that already took effect succeeds without
+changes, if it can be recognized as a repeat.
+
+A layout is a numbered table that places data on devices. A bucket's epoch rises when its settings change, so that
+shards can reject writes based on older settings.
 """
 
 from __future__ import annotations
@@ -154,10 +158,11 @@ RETURN_DEVICE_VERSION = 20
 
 @frozen
 class ReturnDevice:
-    """Activates a device on the node that found its disk. With `even_retired`, a retired device returns as draining.
+    """Puts a known device back in service, on the node where its disk was found.
 
-    Refused: NotFound; Conflict meta.device_elsewhere (it works on another node); Conflict meta.device_gone (it is
-    retired, or this node is leaving).
+    A retired device returns only with `even_retired`, and is then drained. Refused: NotFound; Conflict
+    meta.device_elsewhere (it is in service on another node); Conflict meta.device_gone (it is retired, or this node is
+    leaving).
     """
 
     device: DeviceId
@@ -196,11 +201,10 @@ class ApplyLayout:
 
 @frozen
 class RetireLayouts:
-    """Retires the layouts with an epoch lower than `below`. Every shard must already reject new blocks in those
-    layouts, and report that it has none left.
+    """Retires the layouts with an epoch lower than `below`. Receipt.count is the number retired.
 
-    The newest layout is never retired, and the newest retired one is kept for rollback. Receipt.count is the number
-    retired.
+    Every shard must already reject new blocks in those layouts, and must have reported that no block still uses them.
+    The newest layout is never retired, and the newest retired one is kept for rollback.
     """
 
     below: LayoutEpoch
@@ -409,8 +413,8 @@ class SetBucketDocument:
     replaces: bytes | None = None
     """The document that must currently be stored, for compare-and-swap.
 
-    A mismatch gives Conflict meta.document_changed. The field is set only from group version 17 on, because earlier
-    daemons ignore it.
+    A mismatch gives Conflict meta.document_changed. Senders set the field only once the control group has reached
+    version 17, because older daemons ignore it.
     """
 
 
@@ -648,7 +652,7 @@ ApiTokenCommand = CreateApiToken | RevokeApiToken
 
 @frozen
 class SetRemote:
-    """Adds or updates a remote server. Running jobs continue with the new keys.
+    """Adds or updates the address and credentials of a remote S3 server. Running jobs continue with the new keys.
 
     Receipt.existed says whether it existed. Refused: Busy if there are too many; Busy meta.keyring_stale;
     InvalidArgument.
@@ -700,7 +704,7 @@ class BeginResharding:
 class NoteResharding:
     """Records one voting node's progress in a shard split or merge.
 
-    Without `born`, the node is ready for the old shards to close. With `born`, it is running the new shards.
+    If `born` is false, the node is ready for the old shards to close. If it is true, the node runs the new shards.
     """
 
     resharding: int

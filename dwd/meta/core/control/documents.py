@@ -1,12 +1,11 @@
 """Stores bucket configuration documents, such as the policy, CORS, lifecycle and versioning.
 
-    bucket_documents   bucket, kind | document, changed
+The table `bucket_documents` has the key (bucket, kind), and holds the document and the time of its last change. It
+exists from version 5 of the control Raft group. Most documents are opaque bytes here. `BucketRow` also reports the
+versioning state, the object lock state, and when the bucket's content rules last changed.
 
-The table exists from control group version 5. Most documents are opaque bytes here. Three kinds are also reported in
-`BucketRow`: versioning, object lock, and content rules (only the time of their last change).
-
-Documents are deleted with the bucket. Only its classification (data labels, retention periods and legal holds) is kept
-elsewhere, by `dwd.meta.core.control.protections`.
+Documents are deleted with the bucket. The bucket's classification (data labels, retention periods and legal holds) is
+an exception: `dwd.meta.core.control.protections` also keeps it elsewhere.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ OBJECT_LOCK = "object-lock"
 ENABLED, SUSPENDED = b"enabled", b"suspended"
 """The possible contents of a VERSIONING document."""
 RULES = "rules"
-"""The kind of document with a bucket's content rules. The bucket's row reports when they last changed."""
+"""The kind of document that holds a bucket's content rules. `BucketRow` reports when they last changed."""
 RULES_VERSION = 10
 """The first version in which every node enforces content rules."""
 DOCUMENT_BYTES_MAX = 256 * 1024

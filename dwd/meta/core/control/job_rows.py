@@ -1,4 +1,4 @@
-"""The stored form of a job: its plan, progress and lease."""
+"""Defines the stored form of a background job: its plan, its progress, and the lease of the node that runs it."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from dwd.base.ids import JobId, NodeId, Stamp
 
 class JobState(IntEnum):
     QUEUED = 0
-    """Waits for a runner."""
+    """The job waits for a node to run it."""
     RUNNING = 1
     """A node holds the lease. If that node stops responding, another takes over."""
     PAUSED = 2
@@ -89,7 +89,7 @@ class JobRow:
     epoch: int
     """A counter that increases with each lease, pause and cancellation. Commands with an older epoch are refused."""
     lease_until: int
-    """The lease's expiry in Unix milliseconds, measured by log timestamps."""
+    """The lease's expiry in Unix milliseconds. It is compared with Raft log timestamps, not with a node's clock."""
     attempts: int
     asked_by: str
     created: Stamp

@@ -1,4 +1,8 @@
-"""Applies the commands that stage, activate and retire layouts."""
+"""Applies the commands that stage, activate and retire layouts.
+
+A layout is a numbered table that says which devices store which blocks. A staged layout waits for an operator's review.
+An old layout is retired once rebalancing has moved all blocks to newer layouts.
+"""
 
 from __future__ import annotations
 

@@ -1,12 +1,12 @@
 """Stores the operators who may call the admin service.
 
-The table exists from control group version 4. Before that, every operator certificate from the cluster's CA has the
-admin role.
+The table exists from version 4 of the control Raft group. Before that, every operator certificate from the cluster's CA
+has the admin role.
 
 `dwd init` creates the first operator's certificate before the cluster exists. When the daemon creates the cluster, it
-stores that certificate's key digest and expiry in FOUNDER_SETTING. The upgrade to version 4 turns this setting into an
-operator row. Older clusters lack the setting. They accept any certificate with the first operator's name, until its
-first renewal records the key.
+stores that certificate's key digest and expiry in FOUNDER_SETTING. The upgrade to version 4 turns this setting into a
+row of the operator table. Older clusters lack the setting, so they do not know the first operator's key. They accept
+any certificate with that operator's name, until the operator renews its certificate and so records the key.
 
 Invariant: once an enabled admin with an unexpired certificate exists, no command removes the last such admin.
 """

@@ -1,7 +1,8 @@
-"""Computes a cluster's initial shards by dividing the space of bucket names evenly.
+"""Computes the key ranges of a cluster's initial metadata shards, by dividing the space of bucket names evenly.
 
-A boundary never falls inside a bucket. In `shard_key`, a NUL follows the bucket name, and sorts before every character
-of a name. So each bucket stays in one shard until that shard is split.
+Each boundary is a two-character prefix of a bucket name. An object's `shard_key` is its bucket name, a NUL and its key,
+so a boundary never falls between two objects of one bucket. Each bucket therefore stays in one shard until that shard
+is split.
 """
 
 from __future__ import annotations

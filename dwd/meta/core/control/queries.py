@@ -1,4 +1,7 @@
-"""The control group's queries. Every node has a replica, so they run locally, mostly through `ControlView`."""
+"""Defines the queries of the control group, which is the Raft group for cluster-wide state.
+
+Every node has a replica of this group, so the queries run locally, mostly through `ControlView`.
+"""
 
 from __future__ import annotations
 
@@ -57,7 +60,7 @@ class Topology:
 
     @property
     def layout(self) -> LayoutRow | None:
-        """The newest layout."""
+        """The newest layout, which is the table that places blocks on devices."""
         return self.layouts[-1] if self.layouts else None
 
     def layout_of(self, epoch: LayoutEpoch) -> LayoutRow | None:
@@ -212,7 +215,7 @@ class ListAccessKeys(Query[AccessKeysAnswer]):
 class OperatorsAnswer:
     operators: tuple[OperatorRow, ...]
     known: bool
-    """False if the control group's active version does not support operators yet."""
+    """False if the control group has not yet been upgraded to a version that stores operators."""
 
 
 @frozen
@@ -251,7 +254,7 @@ class RemotesAnswer:
 
 @frozen
 class ListRemotes(Query[RemotesAnswer]):
-    """Lists all remotes in name order. There are too few to need paging."""
+    """Lists all remote S3 servers in name order. There are too few to need paging."""
 
 
 @frozen

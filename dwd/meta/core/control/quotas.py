@@ -1,8 +1,7 @@
-"""Stores the quotas of buckets and users, from control group version 8 on.
+"""Stores the quotas of buckets and users in the control Raft group, from its version 8 on.
 
-    quotas   holder, name | bytes, objects
-
-`holder` says whether `name` is a bucket or a user. A quota is deleted with its bucket or user.
+The table `quotas` has the key (holder, name), and holds the limits on bytes and objects. `holder` says whether `name`
+is a bucket or a user. A quota is deleted with its bucket or user.
 
 This table has only the quotas for this region. A quota across all regions is stored with the replicated state of its
 bucket or user (`dwd.meta.core.control.replication.accounts`).
