@@ -93,7 +93,6 @@ def show(client: Client, sink: Output, job: JobArgument) -> None:
 
 
 def format_job_details(job: jobs_pb2.JobInfo) -> list[str]:
-    """Formats a job's details for display."""
     lines = [f"{job.job}  {job.kind}  {format_job_arguments(job)}".rstrip()]
     lines += [f"  {line}" for line in job.lines]
     lines += [f"  warning: {line}" for line in job.warnings]
@@ -159,5 +158,5 @@ def format_job_arguments(job: jobs_pb2.JobInfo) -> str:
 
 
 def seconds_ago(job: jobs_pb2.JobInfo, unix_ms: int) -> float:
-    """Returns the seconds since `unix_ms`, by the responding node's clock."""
+    """Returns the seconds since `unix_ms`, measured by the clock of the node that reported `job`."""
     return max(0.0, (job.now_unix_ms - unix_ms) / 1000)

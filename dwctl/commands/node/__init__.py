@@ -1,1 +1,1 @@
-"""Commands for nodes, their configuration and their workers."""
+"""Commands for nodes, their configuration and their background workers."""

@@ -18,7 +18,11 @@ app = typer.Typer(
 NodesArgument = Annotated[list[str] | None, typer.Argument(metavar="NODE...", help="Node names or IDs.")]
 ZoneOption = Annotated[str, typer.Option(help="All nodes in this zone.")]
 SECONDS_MAX = 2**32 - 1
-"""The longest duration that fits the request's field. The cluster enforces a lower limit with its own error."""
+"""The longest duration that fits the 32-bit `seconds` field of the request.
+
+A longer duration is capped at this value. The cluster has a lower limit, so it then rejects the request with its own
+error.
+"""
 
 
 @app.command(epilog="Example: dwctl node maintenance on n2 --for 30m; dwctl node maintenance on --zone z1 --for 2h")

@@ -1,4 +1,4 @@
-"""dwctl bucket: create, list, show, set-profile, delete."""
+"""dwctl bucket: creates, lists, shows, configures, empties and deletes buckets."""
 
 from __future__ import annotations
 
@@ -302,7 +302,10 @@ def _describe_storage(bucket: admin_pb2.Bucket) -> list[str]:
 
 
 def _format_profile(bucket: admin_pb2.Bucket) -> str:
-    """Returns the bucket's redundancy profile, with the scheme in use if that differs, as in "auto (rs-4-2)"."""
+    """Returns the name of the bucket's redundancy profile (its replication or erasure-coding setting).
+
+    If the data is stored with a scheme of another name, that scheme follows in parentheses, as in "auto (rs-4-2)".
+    """
     resolved = f" ({bucket.stored_as})" if bucket.stored_as not in {"", bucket.profile} else ""
     return f"{bucket.profile}{resolved}"
 

@@ -57,8 +57,8 @@ def check_documents(client: Client, bucket: str, documents: Mapping[str, str], *
 def set_documents(client: Client, bucket: str, documents: Mapping[str, str], *, allow_public: bool) -> None:
     """Stores the configuration documents on the bucket.
 
-    The policy is stored first because it is the likeliest to be rejected. It needs the highest operator role, and can
-    name users who do not exist.
+    The bucket policy is stored first, because it is the likeliest to be rejected, and a rejection then stops the other
+    documents. Setting a policy requires the highest operator role, and a policy may name users who do not exist.
     """
     messages, service = client.configuration_pb, client.configuration
     if "policy" in documents:

@@ -1,4 +1,4 @@
-"""dwctl key: access keys of users."""
+"""dwctl key: manages the S3 access keys of users."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""dwctl object: put, get, list, stat, locate, delete, cp, without an S3 client."""
+"""dwctl object: uploads, downloads, lists, inspects and deletes objects through the admin API, without an S3 client."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""dwctl object versions, restore, share and unshare."""
+"""dwctl object versions, restore, share and unshare: list and restore object versions, and manage presigned links."""
 
 from __future__ import annotations
 

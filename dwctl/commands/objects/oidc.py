@@ -1,4 +1,4 @@
-"""dwctl oidc: the OpenID Connect providers whose tokens can assume roles."""
+"""dwctl oidc: manages OpenID Connect providers, whose tokens are used to assume roles and to sign in operators."""
 
 from __future__ import annotations
 

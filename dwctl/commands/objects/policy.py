@@ -98,10 +98,9 @@ def delete(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
 
 
 def read_policy(file: str) -> str:
-    """Reads a policy file.
+    """Returns the text of a policy file, or a single space if the file is empty.
 
-    Returns a space for an empty file. The node rejects a space as invalid, whereas an empty string would mean no
-    policy.
+    An empty string in a request would mean "no policy". The space makes the node reject the empty file as invalid.
     """
     with convert_file_errors(file):
         return read_text(file) or " "

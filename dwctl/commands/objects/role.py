@@ -123,9 +123,9 @@ def delete(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
 
 
 def _parse_seconds(duration: str) -> int:
-    """Parses a duration into seconds, clamped to fit the request's field.
+    """Parses a duration into seconds, clamped to fit the request's integer field. Returns 0 for empty text.
 
-    A duration that is out of range thus reaches the daemon, which reports the valid range.
+    The node, not dwctl, checks the range of the duration, so that the error can state the valid range.
     """
     return min(max(parse_duration(duration), 1), 2**31) if duration else 0
 

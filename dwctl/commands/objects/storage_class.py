@@ -1,4 +1,7 @@
-"""dwctl storage-class: maps S3 storage classes to redundancy profiles or remote tiers."""
+"""dwctl storage-class: sets how the objects of each S3 storage class are stored.
+
+A class uses either a redundancy profile (a replication or erasure-coding setting) or a bucket on another S3 server.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ if TYPE_CHECKING:
 
 DEFAULT = "default"
 REMOTE = "remote"
-"""The text shown instead of a profile for a storage class whose data is on another S3 server."""
+"""The text in the table's "profile" column for a storage class whose data is on another S3 server."""
 app = typer.Typer(no_args_is_help=True)
 
 

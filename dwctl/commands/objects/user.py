@@ -1,4 +1,4 @@
-"""dwctl user: create, list, show, enable, disable, delete."""
+"""dwctl user: manages S3 users and their quotas."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""dwctl failover: moves clients between regions. Also defines the related `dwctl region` commands."""
+"""dwctl failover: moves clients from one region to another.
+
+The module also registers the related commands `dwctl region health`, `drain`, `undrain` and `remove`.
+"""
 
 from __future__ import annotations
 

@@ -51,7 +51,10 @@ def findings_table(rows: Iterable[Row]) -> Table:
 
 
 def exit_on_bad_verdict(verdicts: Collection[str]) -> None:
-    """Exits with FAILED if any verdict is vulnerable, or with UNAVAILABLE if any is unknown or unrecognized."""
+    """Ends the command with an error code unless every scan verdict is "clean" or "tolerated".
+
+    The code is `Exit.FAILED` if any verdict is "vulnerable", and `Exit.UNAVAILABLE` otherwise.
+    """
     if "vulnerable" in verdicts:
         raise typer.Exit(Exit.FAILED)
     if not {"clean", "tolerated"}.issuperset(verdicts):
