@@ -38,8 +38,8 @@ def reload_from_disk(files: Files, path: Path) -> None:
 def reload_wal(files: Files, database: Path) -> None:
     """Calls `reload_from_disk` for the WAL of a SQLite database. Call it before opening the first connection.
 
-    The database file needs no reload, because SQLite keeps the WAL until a checkpoint has synced its pages to that
-    file.
+    The database file needs no reload. SQLite keeps each page in the WAL until a checkpoint has synced it to the
+    database file, so a failed checkpoint loses nothing.
     """
     if files.exists(wal := Path(f"{database}-wal")):
         reload_from_disk(files, wal)

@@ -1,8 +1,7 @@
-"""Runs a worker's steps concurrently for several targets, such as devices.
+"""Runs the steps of a background worker concurrently for several targets, such as devices.
 
-A target that hangs or fails does not delay the others.
-
-Invariant: a target has at most one step under way. A hung disk therefore holds one task, however long it hangs.
+A step is one short unit of the worker's job. A target that hangs or fails does not delay the others.
+Invariant: a target has at most one step running. A hung disk therefore occupies only one task, however long it hangs.
 """
 
 from __future__ import annotations
@@ -25,7 +24,10 @@ IDLE_SECONDS = 2.0
 """The polling interval for an idle target while other targets have work."""
 RETRY_SECONDS_MIN, RETRY_SECONDS_MAX = 2.0, 60.0
 PACED_SECONDS_MAX = 6.0
-"""The most step time that counts toward the pause after a step. The cap lets a disk catch up soon after a hang."""
+"""The longest step duration that is used to compute the pause after a step.
+
+The pause grows with the step's duration. Without this cap, a disk that has just hung would then get a long pause.
+"""
 FORGET_SECONDS = 60.0
 """How long a target is remembered as slow after its last step, if it is no longer passed to `run`."""
 
@@ -56,10 +58,12 @@ class IsolatedSteps(Generic[T]):
         return state is not None and state.task is not None and not state.task.done()
 
     async def run(self, targets: Collection[T], step: Callable[[T], Awaitable[bool | None]]) -> Progress:
-        """Starts `step` for each target with no step running, and waits for the targets that have been fast so far.
+        """Starts `step` for each target that is due and has no step running. Waits for the targets that have been fast
+        so far.
 
         A step returns whether it has more to do, or None to be called on every run. The result is THROTTLED if only
-        unfinished or paused steps remain. A step's error is raised once, and then only its target backs off.
+        unfinished or paused steps remain. If a step fails, this method raises the error once. That target then backs
+        off, while the others continue.
         """
         now = asyncio.get_running_loop().time()
         self._targets = {

@@ -1,6 +1,7 @@
 """Imports code when it is first needed. A reference names a module and an attribute: "dwd.node.main:run_daemon".
 
-`pinned_package` ensures that the imported code belongs to the running release.
+The import gets the running release's code even if another release has been installed since.
+`dwd.runtime.pinned_package` ensures that.
 """
 
 from __future__ import annotations

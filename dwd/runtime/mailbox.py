@@ -1,8 +1,7 @@
-"""Defines a worker that processes queued items in blocking batches.
+"""Defines a worker that takes items from a queue and processes them in batches, with a blocking function `turn`.
 
-The daemon runs it on a thread, and the simulator in virtual time.
-
-Invariant: calls of `turn` never overlap, and see the items in the order of `put`.
+The daemon runs the worker on a thread. The simulator runs it in virtual time.
+Invariant: calls of `turn` never overlap, and they receive the items in the order in which they were queued.
 """
 
 from __future__ import annotations

@@ -5,8 +5,9 @@ A restart then neither skips a pass nor starts it over. Each pass has these file
     NAME.json                  its progress, a `Pass`
     NAME.UNIX_MS-NUMBER.note   a note: a finding made at that time, which the pass must check again later
 
-Losing or damaging a file only repeats work. The period between passes is measured in wall time, because a process may
-never run for a whole day. Wall time can jump, so an elapsed period only schedules work, and never proves it safe.
+If a file is lost or damaged, some work is repeated and nothing else happens. The period between passes is measured in
+wall time, because it can be longer than the life of a process. Wall time can jump. Callers may therefore use an elapsed
+period to schedule work, but never as proof that the work is safe.
 """
 
 from __future__ import annotations

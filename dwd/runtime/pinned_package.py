@@ -1,9 +1,10 @@
 """Keeps a running daemon on its original code when another release is installed over its files.
 
-A daemon imports much of its code at first use. It therefore holds a compressed copy of its data files and not yet
-imported modules in memory, and reads them from there. This also works when no file descriptor is left.
-
-Hazard: libraries are not copied. A library that is first used after an installation is loaded in its new version.
+A daemon imports much of its code at first use. It therefore pins the `dwd` package: it copies the data files and the
+modules not yet imported into memory, compressed. Later imports read that copy, so they also work when no file
+descriptor is left.
+Hazard: third-party libraries are not copied. If a library is upgraded before its first use, the daemon loads the new
+version.
 """
 
 from __future__ import annotations

@@ -65,9 +65,11 @@ def read_nowait(descriptor: int, into: bytearray | memoryview, offset: int) -> i
 
 
 def read_direct(descriptor: int, offset: int, length: int) -> memoryview | None:
-    """Reads any range with O_DIRECT. Returns None if that is unavailable, or if the read is short.
+    """Reads a range, which need not be aligned, with O_DIRECT. Returns None if O_DIRECT is unavailable or the read is
+    short.
 
-    The file is opened a second time, because the flag would break the unaligned reads of other threads.
+    The file is opened a second time. Setting O_DIRECT on the shared descriptor would break the unaligned reads of other
+    threads.
     """
     skipped = offset % mmap.PAGESIZE
     size = skipped + length + -(offset + length) % mmap.PAGESIZE
@@ -198,7 +200,10 @@ def usable_cores() -> int:
 
 
 def exists(path: Path) -> bool:
-    """Returns whether the path exists. Raises on I/O and permission errors, which `Path.exists` hides from 3.14 on."""
+    """Returns whether the path exists. Raises OSError on I/O and permission errors.
+
+    `Path.exists` hides those errors in Python 3.14 and later.
+    """
     return _read_mode(path) is not None
 
 

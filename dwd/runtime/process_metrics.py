@@ -45,10 +45,10 @@ STARTS = counter(
 )
 
 STANDARD: list[Instrument] = []
-"""The `process_*` and `python_gc_*` metrics that stock dashboards expect. `watch_process` fills this list.
+"""The `process_*` and `python_gc_*` metrics that common dashboards expect. `watch_process` fills this list.
 
-Only `/metrics` serves them. They repeat figures of dwd's own metrics, so they are not registered. That keeps the
-duplicates out of the metrics history and the OTLP export.
+Only the `/metrics` endpoint serves them. They duplicate dwd's own metrics, so they are not added to the metrics
+registry. That keeps them out of the metrics history and the OTLP export.
 """
 
 _DESCRIPTORS, _TASKS, _PAGES = Path("/proc/self/fd"), Path("/proc/self/task"), Path("/proc/self/statm")

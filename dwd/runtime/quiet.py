@@ -1,7 +1,7 @@
-"""Detects that a node is idle ("quiet"), so that its workers can sleep instead of polling.
+"""Detects that a node is idle ("quiet"), so that its background workers can sleep instead of polling.
 
-A node is quiet once two things have been true for SETTLE_SECONDS. No change was reported to `dwd.runtime.changes`, and
-every check registered with `QuietWatch.add_condition` has passed.
+A node is quiet once two things have been true for SETTLE_SECONDS. First, no change that may create work has been
+reported to `dwd.runtime.changes`. Second, every check registered with `QuietWatch.add_condition` has passed.
 
 Invariants:
 * A change ends a quiet period at once. A failing check ends it within CHECK_SECONDS.

@@ -1,6 +1,8 @@
 """Determines the cores and memory available to this process within its cgroup limits.
 
-`root` is where /proc and /sys are found. Source: the kernel's admin-guide/cgroup-v2.
+From these, it chooses the number of gateway workers, which are child processes that serve S3 requests. In each
+function, `root` is the directory that contains /proc and /sys.
+Source: the kernel's admin-guide/cgroup-v2.
 """
 
 from __future__ import annotations
@@ -39,7 +41,10 @@ def choose_worker_count(root: Path = ROOT) -> int:
 
 
 def can_fit_device_processes(devices: int, root: Path = ROOT) -> bool:
-    """Returns whether gateway workers fit this machine, with enough memory left for device processes and SQL."""
+    """Returns whether this machine has enough resources to serve each of `devices` disks from its own process.
+
+    It must be large enough for gateway workers, and still have the minimum memory for SQL queries left.
+    """
     workers = choose_worker_count(root)
     return workers > 0 and count_spare_bytes(workers, devices, root) >= SQL_BYTES_MIN
 

@@ -1,4 +1,4 @@
-"""Keeps batches on disk until they are delivered, one file for each. The caller defines their format."""
+"""Keeps batches of data on disk until they are delivered, one file per batch. The caller defines the format."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ class SpoolDirectory:
         self._files, self.path = files, path
 
     def recover(self, pattern: re.Pattern[str], *, keep: str = "") -> Iterator[re.Match[str]]:
-        """Yields the matching file names. Removes all other files except `keep`, as leftovers of interrupted writes."""
+        """Yields a match for each file name that fits `pattern`.
+
+        Removes all other files as leftovers of interrupted writes, except the file named `keep`.
+        """
         for name in self._files.list(self.path) if self._files.exists(self.path) else ():
             if match := pattern.fullmatch(name):
                 yield match

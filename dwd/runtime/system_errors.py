@@ -22,9 +22,9 @@ from pathlib import Path
 from dwd.base.errors import Busy, DwError, NoSpace, StorageFailed
 
 SCARCE_DESCRIPTORS = 64
-"""A failed open counts as exhaustion if fewer than this many descriptors are free.
+"""If fewer than this many file descriptors are free, a failure to open a file is attributed to a lack of descriptors.
 
-The margin allows for descriptors that are closed concurrently.
+The threshold is above zero because other threads may close descriptors between the failure and the count.
 """
 SHORT = "storage.short"
 """The error code for a temporary lack of file descriptors or memory."""

@@ -1,11 +1,11 @@
-"""Supervises background tasks: each has a name and an owner, which receives its failure and stops it.
+"""Supervises background tasks. Each task has a name and an owner, which is told when it fails and which stops it.
 
-For work that ends with a block, use `asyncio.TaskGroup`. `Tasks` is for work that outlives the call which starts it
-(a stream per peer, a repair, a loop): its owner keeps one and closes it.
+For work that ends with a `with` block, use `asyncio.TaskGroup`. `Tasks` is for work that outlives the call that starts
+it, such as a stream to a peer or a repair. The owner keeps a `Tasks` object and closes it at shutdown.
 
 Invariants:
-* a task that ends by an exception other than cancellation is reported exactly once, whether somebody awaits it or not;
-* after `close` returned, every task either ended or was reported as one that did not.
+* If a task raises an exception other than cancellation, the owner is told exactly once, even if nobody awaits the task.
+* When `close` returns, every task has either ended or been reported to the owner as stuck.
 """
 
 from __future__ import annotations

@@ -20,7 +20,10 @@ Hold = Callable[[], Awaitable[None]]
 
 @dataclass(slots=True, kw_only=True)
 class Shaper:
-    """The delay and rate of one direction of a link. All its connections share the rate, and 0 is no limit."""
+    """The delay and rate limit of one direction of a link.
+
+    All connections of the link share `bytes_per_second`. A rate of 0 means no limit.
+    """
 
     delay_seconds: float = 0.0
     bytes_per_second: int = 0

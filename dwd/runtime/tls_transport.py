@@ -23,7 +23,7 @@ async def accept(protocol: asyncio.BaseProtocol, sock: socket.socket, tls: ssl.S
 
 
 async def connect(protocol: asyncio.BaseProtocol, sock: socket.socket, tls: ssl.SSLContext, name: str) -> None:
-    """Completes the handshake with a server whose certificate has this name. Raises OSError."""
+    """Completes the client's handshake with a server whose certificate must be valid for `name`. Raises OSError."""
     await _run_handshake("create_connection", protocol, sock=sock, ssl=tls, server_hostname=name)
 
 
@@ -32,7 +32,10 @@ def has_aiofastnet() -> bool:
 
 
 def lacks_shared_openssl() -> bool:
-    """Returns whether aiofastnet uses its slower engine, because OpenSSL is linked into Python, as in uv's builds."""
+    """Returns whether aiofastnet has found no shared OpenSSL library, and so uses its slower TLS implementation.
+
+    That happens if OpenSSL is statically linked into Python, as in the Python builds that uv installs.
+    """
     library = _library()
     return library is not None and library.OPENSSL_DYN_LIBS is None
 

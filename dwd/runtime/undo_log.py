@@ -7,7 +7,8 @@ the saved bytes and file names, as a power loss would. Never record in productio
 The syncs of chosen directories can be ignored, as a faulty disk would do. This checks the test itself, which must then
 detect the data loss.
 
-Processes that take turns in writing a file share one undo directory, because a sync covers the writes of them all.
+Processes that write the same file in turn must share one undo directory. A sync by one process also makes the writes
+of the others durable, so it must discard their records too.
 
 Layout of the undo directory:
     data-D-I  the undo records of the file with device D and inode I: end of the records u64 | then records:
@@ -17,7 +18,8 @@ Layout of the undo directory:
     child-X   the undo directory of a child process, which holds a lock on it
     roots     the directories that hold the data, one per line
 
-Hazard: the kill can truncate a record. Such a record is ignored, because its change had not begun.
+Hazard: the kill can leave an undo record incomplete. Ignoring that record is safe, because a change starts only after
+its record is complete.
 """
 
 from __future__ import annotations
@@ -49,7 +51,11 @@ _ROOTS = "roots"
 
 @frozen
 class _NameUndo:
-    """How to undo a name change: remove `created`, rename `moved_to` to `moved_from`, move `saved` to `restore_to`."""
+    """How to undo the creation, removal or renaming of a file.
+
+    The steps are: remove `created`, rename `moved_to` to `moved_from`, and move `saved` to `restore_to`. A step whose
+    fields are empty is skipped.
+    """
 
     directories: tuple[str, ...]
     created: str = ""
@@ -162,7 +168,11 @@ class UndoLog:
         return any(path.is_relative_to(ignored) for ignored in self._ignoring)
 
     def _delete_saved_file(self, saved: Path) -> None:
-        """Drops a saved file and its log once the removal is durable, because its inode number may be reused."""
+        """Deletes the saved copy of a file whose removal has become durable.
+
+        If that was the file's last link, its undo records are deleted too. They are named by inode number, which a new
+        file may reuse.
+        """
         if saved.stat().st_nlink == 1:
             name = _get_log_name(saved)
             (self._directory / name).unlink(missing_ok=True)

@@ -1,11 +1,12 @@
 """Defines the interface of background workers: repair, scrub, garbage collection, compaction and reconciliation.
 
-Each call does a small amount of work and reports whether more remains. The runner handles pacing, errors and shutdown,
-so workers never sleep, loop or catch errors themselves. `dwctl worker` lists and tunes them.
+Each call of `Worker.work` does a small amount of work and reports whether more remains. The runner
+(`dwd.runtime.workers`) handles pauses, errors and shutdown, so workers never sleep, loop or catch errors themselves.
+`dwctl worker` lists and tunes them.
 
 On an idle node (`dwd.runtime.quiet`), a worker with the attribute `quiet_seconds` sleeps instead of polling. The runner
-reads that attribute after IDLE. It gives the seconds until work is next due if nothing changes. Use UNTIL_CHANGE if no
-work is scheduled, and 0 to keep polling.
+reads that attribute after `work` has returned IDLE. The attribute gives the seconds until work is next due if nothing
+changes. Use UNTIL_CHANGE if no work is scheduled, and 0 to keep polling.
 """
 
 from __future__ import annotations

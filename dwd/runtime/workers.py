@@ -3,10 +3,12 @@
 Invariants:
 * A worker's `work` never runs twice at once.
 * A wake-up is never lost. If it arrives during `work`, the worker runs again.
-* `wake` ends only an idle wait. It never shortens a pause for pacing, throttling or backoff.
-* A worker replaces polling with a long sleep only if the node has been idle since before the worker's last run.
-* Any change on the node shortens that sleep to the polling interval, `idle_seconds`. So the worker reacts as soon as it
-  would by polling, and does not run more often.
+* `wake` ends only the wait of a worker that had nothing to do. It never shortens a pause for pacing, throttling or
+  backoff.
+* A worker with nothing to do polls every `idle_seconds`. It may sleep longer only if the whole node has been idle since
+  before the worker's last run.
+* When the node stops being idle, that long sleep is cut back to `idle_seconds`. The worker therefore runs no later, and
+  no more often, than if it had kept polling.
 """
 
 from __future__ import annotations
@@ -44,9 +46,9 @@ THROTTLED_SECONDS = 1.0
 BACKOFF_SECONDS_MIN = 0.5
 BACKOFF_SECONDS_MAX = 60.0
 QUIET_FAILURES = 4
-"""The consecutive failures to reach a peer or leader that are tolerated without a warning.
+"""How many times in a row a worker may fail to reach a peer or leader before a warning is logged.
 
-Their backoff adds up to a few seconds, enough for a restart or an election.
+The backoff after these failures adds up to a few seconds, which is enough for a restart or an election.
 """
 
 _RUNS = metrics.counter(

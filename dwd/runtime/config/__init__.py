@@ -1,1 +1,4 @@
-"""The sections of dwd.toml and the paths that several packages read. `dwd.node.config` loads the file."""
+"""Defines the sections of dwd.toml and a node's file paths, which several packages use.
+
+`dwd.node.config` loads dwd.toml.
+"""

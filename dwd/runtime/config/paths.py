@@ -1,5 +1,7 @@
 """Defines the files in a node's identity and data directories.
 
+The control group, mentioned below, is the Raft group for cluster-wide state.
+
 identity_dir/  identity.json, certificates, keys (dwd.net.pki.identity)
                keyring.sealed      the cluster keys, encrypted for this node
                bootstrap.sealed    the first node's pending bootstrap commands; deleted once proposed
@@ -14,16 +16,19 @@ identity_dir/  identity.json, certificates, keys (dwd.net.pki.identity)
                recovered.json      what `dwd recover-identity` did (dwd.node.identity.recoveries)
                starts.json         the token expected in each directory's `started` file (dwd.node.data_dir.starts)
                slot/               which release this node runs under a supervisor (dwd.features.upgrade.slots.link)
-data_dir/      node.json           whose data this is, and its active version (dwd.node.data_dir.data_marker)
+data_dir/      node.json           the cluster and node that own this data, and the active cluster version
+                                   (dwd.node.data_dir.data_marker)
                lock                flocked by the running daemon
                started             a token that changes at each start, so that an older copy of the directory is noticed
-               downtimes.json      downtimes before starts without the metadata copy (dwd.node.metadata_copy.downtimes)
-               recovery.json       the data's epoch of recovery from quorum loss (dwd.raft.quorum_loss.epochs)
+               downtimes.json      when the node seemed to be down before each start with disks missing; used to detect
+                                   an outdated data_dir later (dwd.node.metadata_copy.downtimes)
+               recovery.json       counts the cluster's recoveries from quorum loss (dwd.raft.quorum_loss.epochs)
                outage.json         records a sent alert that the control group has no quorum (dwd.features.alerting)
                migrations/         the offline migrations that were applied here (dwd.features.upgrade.offline.history)
                images/             working copies for trials and dry runs (dwd.features.upgrade.offline.images)
                ballast             space that is released when the disk is full (dwd.meta.disk.ballast)
                log/ groups/ snapshots/
+               heal.sqlite         the log of this node's block repairs (dwd.node.blocks.healing)
                metrics.sqlite      the history of this node's metrics (dwd.features.metrics)
                last-scan.json      this node's last scan for vulnerabilities (dwd.features.vulnerabilities.watch)
                passes/             the progress of background scans (dwd.runtime.passes)

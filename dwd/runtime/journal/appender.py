@@ -1,4 +1,4 @@
-"""Appends batches to a journal's segment files, and syncs each batch before starting the next.
+"""Appends batches of records (frames) to a journal's segment files, and syncs each batch before starting the next.
 
 Invariants:
 * An append is either durable on return, or leaves nothing that recovery could mistake for a batch.
@@ -58,7 +58,8 @@ class Appender:
     ) -> None:
         """Opens the journal at `tail`, which comes from recovery or is FIRST_TAIL. Raises StorageFailed.
 
-        `journal` is the id in every header. Without `cache`, large batches bypass the page cache.
+        `journal` is the journal's ID, which is written into every segment header. If `cache` is false, large batches
+        bypass the page cache.
         """
         self._cache = cache
         self._sector_bytes = sector_bytes
@@ -163,7 +164,8 @@ class Appender:
     def _allocate(self, file: File, wanted: int, needed: int) -> int:
         """Preallocates `wanted` bytes, and returns the allocated size. Raises NoSpace or StorageFailed.
 
-        On a full disk, a journal that grows in steps falls back to `needed` bytes.
+        If the disk is full, it tries again with only `needed` bytes. It does not do so for a journal whose segments are
+        preallocated whole.
         """
         try:
             file.allocate(wanted)

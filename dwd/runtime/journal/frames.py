@@ -1,4 +1,6 @@
-"""Encodes and decodes journal batches and their frames (format version 1). A batch is one durable write.
+"""Encodes and decodes journal batches and their frames (format version 1).
+
+A frame is one record. A batch is a group of frames that is written and synced together.
 
 All numbers are big-endian. A batch starts at a multiple of BATCH_ALIGNMENT. A last frame of zeros extends it to a
 multiple of SECTOR_BYTES, so that an append never touches a sector that holds an acknowledged batch. Releases before 1.3
@@ -16,7 +18,8 @@ wrote no such frame.
 * The batch's crc32c covers bytes 0-15 and the frame headers. It is seeded with the journal ID, segment number and
   offset. So a copy of a batch at another location is invalid, whether it is misdirected, stale or part of user data.
 * Each frame header holds the crc32c of its payload, so one frame can be read and verified without its batch. If only a
-  payload is damaged, the valid headers still tell which groups lost data. With damaged headers, that is unknown.
+  payload is damaged, the valid headers still tell which `group` (such as a Raft group) lost data.
+  With damaged headers, that is unknown.
 * The head crc32c covers bytes 0-19, with the same seed as the batch's. A search for the next valid batch therefore
   computes only one small checksum per offset, even if garbage there claims a huge length.
 """
@@ -36,7 +39,10 @@ BATCH_ALIGNMENT = 512
 SECTOR_BYTES = 4096
 """The physical sector size of most disks. The page cache writes at least this much, even if sectors are smaller."""
 PADDING_KIND = 4
-"""The kind of the padding frame that ends a batch. All releases skip it, both in volumes and in the Raft log."""
+"""The `kind` of the padding frame that ends a batch.
+
+Every release of dwd skips frames of this kind, both in the Raft log and in the volume files that hold object data.
+"""
 FRAME_BYTES_MAX = 6 * MIB
 """The largest payload. It fits a fragment of a full block, with its header."""
 BATCH_BYTES_MAX = 32 * MIB

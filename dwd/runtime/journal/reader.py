@@ -1,4 +1,4 @@
-"""Reads journal frames by position and verifies their checksums."""
+"""Reads a journal's records (frames) by position, and verifies their checksums."""
 
 from __future__ import annotations
 

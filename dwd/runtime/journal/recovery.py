@@ -1,14 +1,14 @@
-"""Replays a journal after any kind of stop, and truncates an incomplete last write.
+"""Replays a journal after a shutdown or crash, and truncates an incomplete last write.
 
-Batch n+1 is written only after batch n is durable. Recovery uses this order to classify damage.
+A journal is written in numbered batches of records (frames). Batch n+1 is written only after batch n is durable.
+Recovery uses this order to classify damage:
 
-A bad batch is CORRUPT if a valid batch follows it in the same or a later segment, because it was once durable. Sequence
-numbers that are missing between two segments are CORRUPT for the same reason.
-
-A bad batch with nothing after it is TORN. It is either an unacknowledged torn write or bit rot in acknowledged data,
-and the two look alike. Recovery truncates the batch, although it may have been acknowledged.
-
-If the next segment starts with the bad batch's sequence number, an earlier recovery has already discarded the batch.
+* A bad batch is CORRUPT if a valid batch follows it in the same or a later segment file. The later batch proves that
+  the bad one was once durable. Batches that are missing between two segments are CORRUPT for the same reason.
+* A bad batch with nothing after it is TORN. It is either an unacknowledged torn write or bit rot in acknowledged data,
+  and the two look alike. Recovery truncates the batch, although it may have been acknowledged.
+* A bad batch is also TORN if the next segment starts with the same sequence number. An earlier recovery has then
+  already discarded the batch and reused its number.
 """
 
 from __future__ import annotations
@@ -167,7 +167,8 @@ class Recovery:
 def reload_last_segment(files: Files, path: Path) -> None:
     """Makes reads of the last segment return what the disk holds. Raises StorageFailed.
 
-    After a restart without a reboot, the page cache shows batches whose sync never happened, or failed.
+    If the process restarts but the machine does not, the page cache can still hold batches that never reached the disk.
+    Recovery must not mistake those for durable batches.
     """
     reload_from_disk(files, path)
     files.sync_directory(path.parent)

@@ -1,4 +1,4 @@
-"""Scans one segment for its batches and damaged ranges.
+"""Scans one segment file of a journal for its damaged ranges and its batches of records (frames).
 
 After damage, the scan checksums 20 bytes at every multiple of BATCH_ALIGNMENT to find the next batch. The time is
 therefore linear in the segment size, whatever the damaged bytes contain.
@@ -41,8 +41,10 @@ class Gap:
     """A damaged range starting at `offset`, where batch `sequence` was expected.
 
     If the batch header is valid, `damaged` lists the corrupt frames and `sound` the intact ones with their payloads.
-    Otherwise `damaged` is None. `later` is the sequence number of the segment's next batch, if any. A padding frame is
-    always listed in `damaged`, because intact padding alone does not justify keeping a torn batch.
+    Otherwise `damaged` is None. `later` is the sequence number of the segment's next batch, if any.
+
+    A padding frame is always listed in `damaged`, even if it is intact. It holds no data, so it must not make a torn
+    batch look worth keeping.
     """
 
     segment: int
@@ -72,7 +74,8 @@ class SegmentScan:
     ) -> None:
         """Prepares a scan from `offset`. `sequence` is the expected number of the first batch, or None if unknown.
 
-        Batches from `sequence_end` on are ignored, because an earlier recovery gave their numbers to the next segment.
+        `sequence_end` is the number of the next segment's first batch. Batches with that or a higher number are ignored
+        here: an earlier recovery has discarded them and reused their numbers.
         """
         self.offset = offset
         self.sequence = sequence or 0

@@ -1,13 +1,14 @@
 """Defines the header of a journal's segment files, and the policy that a journal's owner supplies.
 
-A segment is a header page and then batches, up to zeros or the end of the file. Header, format version 1, big-endian:
+A segment is a header page followed by batches of records (frames). The batches end at unwritten zeros or at the end of
+the file. The header has this layout (format version 1, big-endian):
 
      0 magic "dwd-jrnl" | 8 format version u16 | 10 zeros (2) | 12 content length u32
     16 journal id (16) | 32 segment number u64 | 40 first sequence u64 | 48 zeros (4)
     52 crc32c u32 over bytes 0-51 and the content | 56 content, from the owner | zeros up to HEADER_BYTES
 
-The header and the file name are both durable before the first batch is written. So a segment whose header does not
-verify and that holds nothing else was being created during a power loss. If it holds more, it is damaged.
+The header and the file name are both durable before the first batch is written. That explains an invalid header.
+If the rest of the file is empty, a power loss interrupted the segment's creation. Otherwise the segment is damaged.
 """
 
 from __future__ import annotations
@@ -68,9 +69,11 @@ class SegmentPolicy(Protocol):
         ...
 
     def committed(self, notes: Sequence[object]) -> None:
-        """Tells the owner that submissions have become durable. `notes` holds their `note` arguments, in write order.
+        """Tells the owner that a batch has become durable.
 
-        It runs before any waiter resumes, so that `opening` can describe exactly what earlier segments contain.
+        `notes` holds the values that callers passed as `note` to `GroupCommitWriter.submit`, in write order. This
+        method runs before those callers resume, and before the next segment starts. The owner therefore knows exactly
+        what the earlier segments contain when `opening` is called.
         """
         ...
 

@@ -1,4 +1,4 @@
-"""Implements group commit: writes all queued frames as one batch, with one fdatasync.
+"""Implements group commit for a journal: writes all queued records (frames) as one batch, with one fdatasync.
 
 One worker thread owns the file. Submissions that arrive during a sync form the next batch. After the sync, the thread
 makes one call into the event loop, which completes every submission of the batch. The loop tracks the queued bytes and
@@ -7,8 +7,8 @@ frames, so the two threads share only a queue.
 Invariants:
 * Batch n+1 is written only after batch n is synced, so only the last batch can be torn. Sequence numbers rise by one.
 * A failed submission leaves nothing in the journal.
-* When a batch fails, all submissions queued before the event loop learns of it fail too. Their callers assumed that the
-  earlier frames would be written, so writing them would leave a gap.
+* When a batch fails, all submissions queued before the event loop learns of the failure fail too. Their callers assumed
+  that the failed frames would be written. Writing only the later frames would leave a gap in their data.
 
 Hazard: after a failed sync the device's contents are unknown (dwd.runtime.os_files). The writer then rejects all
 appends and calls `on_fatal`. The node must stop and recover from what it can read back.
@@ -102,9 +102,9 @@ class GroupCommitWriter:
     async def append(self, frames: Sequence[Frame]) -> Sequence[Position]:
         """Appends the frames in order in one batch, and returns their payloads' positions once they are durable.
 
-        The frames are written even if the caller is canceled. Raises Busy if the queue is full, InvalidArgument if the
-        frames are too large, or StorageFailed. Raises NoSpace if disk space or file descriptors run out. In that case
-        nothing was written, and appends succeed again once the shortage ends.
+        The frames are written even if the caller is canceled. Raises InvalidArgument if the frames are too large, or
+        StorageFailed. Raises NoSpace if the disk is full, and Busy if the queue is full or file descriptors run out.
+        After NoSpace or Busy, nothing was written, and appends succeed again once the shortage ends.
         """
         return await self.submit(frames)
 

@@ -1,4 +1,4 @@
-"""A node's metrics, traces, logs and health checks.
+"""Provides a node's metrics, traces, logs and health checks.
 
-Code records through `metrics` and `tracing`. A Prometheus scrape enters at `exposition.render`.
+Other code records data with the modules `metrics` and `tracing`. `exposition.render` answers a Prometheus scrape.
 """

@@ -1,9 +1,11 @@
-"""Limits the cardinality of a client-chosen label. The busiest values get their own series; the rest share "other".
+"""Limits the cardinality of a metric label whose values clients choose, such as the S3 bucket name.
+
+The values with the most requests get their own time series. The rest share the value "other".
 
 Invariants:
 * At most NAMED_MAX values have their own series, and request counts are kept for at most CANDIDATES_MAX others.
-* No series ever decreases. When a busier value replaces another, the replaced value's series ends. It cannot start
-  again from zero for ABSENT_SECONDS, by which time Prometheus considers it stale.
+* No series ever decreases. When a busier value replaces another, the replaced value's series ends. That series cannot
+  start again from zero for ABSENT_SECONDS. By then Prometheus considers the old series stale.
 
 Source: Misra and Gries, "Finding repeated elements" (1982), with the decrements done in batches.
 """
@@ -45,9 +47,10 @@ class Busiest:
         self._review_at: float | None = None
 
     def count_and_label(self, value: str, requests: float = 1) -> str:
-        """Counts requests for the value, and returns the label to record them under.
+        """Counts requests for a label value. Returns the value to record them under: either `value` itself or "other".
 
-        With zero requests it only looks up the label. Use that for untrusted values.
+        If `requests` is 0, nothing is counted or remembered. Pass 0 for untrusted values, so that they cannot create
+        series.
         """
         if value in self._named:
             self._named[value] += requests
@@ -68,8 +71,9 @@ class Busiest:
         return value in self._named or value in self._candidates
 
     def rerank_if_due(self, now: float) -> None:
-        """Gives the series of the least busy values to busier ones, at most once per REVIEW_SECONDS. `now` is
-        monotonic.
+        """Ends the series of the least busy values, so that busier values can have their own.
+
+        It acts at most once per REVIEW_SECONDS. `now` is a monotonic time.
         """
         if self._review_at is not None and now < self._review_at:
             return

@@ -35,9 +35,8 @@ def render(
 ) -> Work[list[bytes]]:
     """Renders all metrics as text, and returns the text in chunks. Only the OpenMetrics format includes exemplars.
 
-    Run it on the event loop, because gauges must be read there.
-
-    Without `by_bucket`, the metrics that name buckets are left out. `also` lists extra, unregistered instruments.
+    Run it on the event loop, because gauges must be read there. If `by_bucket` is false, the metrics that are labeled
+    by S3 bucket are left out. `also` lists extra, unregistered metrics to include.
     """
     shown = (metric for metric in metrics.instruments() if by_bucket or BUCKETS.name not in metric.labels)
     lines = chain.from_iterable(_format_family(instrument, form) for instrument in chain(shown, also))

@@ -1,7 +1,7 @@
 """Transfers metrics from a node's other processes to the process that exports them.
 
-Counters and histograms travel as increments, so totals never fall when a process is replaced. Gauges cannot be summed
-in general: they get a label that names their process, and are removed when it exits.
+Counters and histograms are sent as increments, so that totals never fall when a process is replaced. Gauges cannot be
+summed in general. Each gauge therefore gets a label that names its process, and is removed when that process exits.
 """
 
 from __future__ import annotations
@@ -107,10 +107,10 @@ def _compute_increase(before: Distribution | None, now: Distribution) -> Distrib
 
 
 def _limit_bucket_label(key: Key, requests: float) -> Key:
-    """Relabels a bucket as "other" unless it is among the whole node's busiest.
+    """Replaces the S3 bucket name in a label set with "other", unless the bucket is among the whole node's busiest.
 
-    Each process ranks only the buckets that it serves, so the limit must be applied again when their metrics are
-    merged.
+    This limits the number of time series. Each process applies the same limit, but only to the buckets that it serves.
+    The merged metrics could therefore exceed it.
     """
     return tuple(
         (name, BUCKETS.count_and_label(str(value), requests) if name == BUCKETS.name else value) for name, value in key

@@ -293,8 +293,9 @@ def _build_console_renderer(*, colors: bool) -> list[Processor]:
 def _escape(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
     """Escapes unprintable characters in a log event.
 
-    Ordinary fields are only wrapped in a UserString, so that the renderer escapes them exactly once, with `repr`. Card
-    numbers are masked first, because a number directly after the digits of an escape sequence would go undetected.
+    The event name and tracebacks are escaped here. Other fields are only wrapped in a UserString, which the renderer
+    then escapes with `repr`. That avoids escaping them twice. Payment card numbers are masked before escaping, because
+    a number directly after the digits of an escape sequence would go undetected.
     """
     for name, value in event.items():
         if isinstance(value, str) and not value.isprintable():
@@ -311,7 +312,9 @@ def _mask_line(_logger: WrappedLogger, _method: str, line: Any) -> str:
 
 
 def _mask_json(_logger: WrappedLogger, _method: str, line: Any) -> str:
-    """Masks card numbers in strings only, because a masked number would be invalid JSON."""
+    """Masks payment card numbers in a JSON line, but only inside strings. Masking a JSON number would make the line
+    invalid.
+    """
     masked = mask_card_numbers(line)
     return masked if masked == line else _STRING.sub(_mask_string, line)
 

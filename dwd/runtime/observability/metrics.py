@@ -1,15 +1,16 @@
-"""Metric definitions: counters, histograms and gauges, declared at module level beside the code that feeds them.
+"""Defines counters, histograms and gauges. Each metric is declared at module level, beside the code that records it.
 
-Recording costs well under a microsecond (a dict look-up and an addition, with no lock), where the instruments of the
-OpenTelemetry SDK cost over ten. A PUT records dozens of values, so they are stored here, in OpenTelemetry's data model.
-`dwd.runtime.observability.exposition` and `dwd.runtime.observability.otlp` export them.
+Recording a value here costs well under a microsecond: a dict lookup and an addition, with no lock. The OpenTelemetry
+SDK needs over ten microseconds, and one S3 PUT records dozens of values. This module therefore stores the values
+itself, in OpenTelemetry's data model. `dwd.runtime.observability.exposition` and `dwd.runtime.observability.otlp`
+export them.
 
 Invariants:
-* counters and histograms are cumulative since the process started, and never lose an addition between threads;
-* a metric holds at most `LABEL_SETS_MAX` label sets; further ones are counted under `{overflow="true"}`.
+* Counters and histograms are cumulative since the process started. Concurrent threads never lose an addition.
+* A metric holds at most `LABEL_SETS_MAX` label sets. Further ones are counted under `{overflow="true"}`.
 
-Hazard: additions take no lock. CPython changes threads only at a call or a jump backwards, and `+=` on a number in a
-slot or a list has neither. An interpreter without the GIL would lose additions.
+Hazard: additions take no lock, and so rely on the GIL. CPython switches threads only at a call or a backward jump. `+=`
+on a number in an attribute slot or a list involves neither. An interpreter without the GIL would lose additions.
 """
 
 from __future__ import annotations

@@ -17,6 +17,9 @@ def prometheus_name(instrument: Instrument) -> str:
 
 
 def family_name(name: str, unit: str) -> str:
-    """Returns the name without a counter's `_total`: "dwd.geo.sent" in "By" is `dwd_geo_sent_bytes`."""
+    """Returns a metric's Prometheus name, without the `_total` suffix of a counter.
+
+    For example, "dwd.geo.sent" with the unit "By" becomes `dwd_geo_sent_bytes`.
+    """
     flat, word = name.replace(".", "_"), UNIT_WORDS.get(unit)
     return flat if word is None or flat.endswith(f"_{word}") else f"{flat}_{word}"

@@ -1,9 +1,10 @@
-"""Defines queries of the metrics history and their results. `dwd.features.metrics.promql` has the PromQL form.
+"""Defines queries of the stored history of metrics, and their results.
 
-A query is answered in two steps. First, each point of a matching series is computed from the window before it.
-Then series that have the same values for the labels in `by` are combined into one.
+A query is answered in two steps. First, each point of a matching series is computed from the time window that ends at
+that point. Then series that have the same values for the labels in `Query.by` are combined into one.
 
-Every series has the label `node`, which names the node that recorded it.
+Every series has the label `node`, which names the node that recorded it. `dwd.features.metrics.promql` has the PromQL
+form of these queries.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ POINTS_MAX = 2_000
 LABELS_MAX = 16
 TEXT_LENGTH_MAX = 256
 PATTERNS_MAX = 32
-"""The most distinct patterns per request, limited because they are compiled on the event loop."""
+"""The most distinct regular expressions in one request. They are compiled on the event loop, so more would stall it."""
 PATTERN_BYTES_MAX = 64 * 1024
 SECONDS_MAX = 400 * 86_400
 
@@ -105,7 +106,10 @@ class Query:
     read: Read = Read.VALUE
     where: tuple[Matcher, ...] = ()
     window_seconds: int = 0
-    """The window over which each point is computed. 0 selects the span's step, or a minute for a single point."""
+    """The length of the time window from which each point is computed.
+
+    0 means the interval between points (`Span.step`), which by default is a minute for a single point.
+    """
     quantile: float = 0.99
     by: tuple[str, ...] = ()
     combine: Combine = Combine.SUM

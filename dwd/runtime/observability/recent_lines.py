@@ -1,7 +1,8 @@
-"""Keeps this process's newest log lines in memory, for support bundles.
+"""Keeps this process's newest log lines in memory, for support bundles (archives of diagnostic data).
 
 A daemon logs to standard error, which it cannot read back. Warnings have their own buffer, so that a flood of request
-logs does not evict them. Gateway workers and device processes send their lines to the daemon with each heartbeat.
+logs does not evict them. The child processes that serve S3 requests or disks send their lines to the daemon with each
+heartbeat.
 """
 
 from __future__ import annotations
