@@ -1,4 +1,4 @@
-"""The cluster settings of failover and of strong consistency."""
+"""The cluster settings for failover between regions and for strongly consistent buckets."""
 
 from enum import StrEnum
 
@@ -6,7 +6,7 @@ from dwd.base.settings.declaration import Setting
 from dwd.base.settings.kinds import OneOf, Whole
 
 DEFAULT_ROWS = 10_000_000
-"""The lowest limit on a strongly consistent bucket's deleted keys that is derived from a quota.
+"""The minimum for a strongly consistent bucket's limit on deleted keys, when that limit is derived from a quota.
 
 Such a bucket keeps a metadata row for every deleted key. These rows accumulate over time, so a limit equal to a small
 quota would soon block ordinary use.

@@ -1,4 +1,4 @@
-"""Builds a group's status from the core, the log and the engine."""
+"""Builds the status report of a Raft group on this node, from its local replica, its log and its snapshot transfers."""
 
 from __future__ import annotations
 
@@ -34,10 +34,10 @@ def describe(
     copies: Copies,
     last_contact: Callable[[NodeId], float],
 ) -> GroupStatus:
-    """Returns the group's status. Raises NotFound.
+    """Returns the group's status. Raises NotFound if this node has no replica of the group.
 
-    Role, leader and term are the published values, which decide whether proposals are accepted. The core may already
-    have newer ones.
+    Role, leader and term come from `replica.soft`, which decides whether proposals are accepted. The Raft algorithm
+    (`replica.core`) may already have newer values.
     """
     replica = engine.replicas.get(group)
     if replica is None:
@@ -77,8 +77,9 @@ def describe(
 def list_members_to_report(configuration: Configuration, own: ReplicaId, *, in_tree: bool) -> Sequence[Member]:
     """Returns the members to include in a replica's status.
 
-    A learner in a relay tree omits the other learners. It knows nothing about them, and the total size of all nodes'
-    reports would be quadratic.
+    `in_tree` means that the replica is a learner in a relay tree, where members forward log entries to each other. Such
+    a learner omits the other learners, because it does not know their state. Listing them would also make the total
+    size of all nodes' reports grow quadratically.
     """
     if not in_tree:
         return configuration.members

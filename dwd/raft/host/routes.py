@@ -1,4 +1,7 @@
-"""Maps a group's replicas to nodes, using the configuration and the origin of their messages."""
+"""Tracks which node hosts each replica of a Raft group, and sends messages to those nodes.
+
+The nodes are learned from the group's configuration and from the senders of incoming messages.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +43,10 @@ class Routes:
             self._transport.send(node, self._group, parcels)
 
     def reply_absent(self, node: NodeId, parcel: Parcel) -> None:
-        """Tells the sender that the replica it addressed is no longer on this node. An `Absent` gets no reply."""
+        """Sends an `Absent` message, which tells the sender of `parcel` that the addressed replica is not on this node.
+
+        Sends nothing if `parcel` is itself an `Absent` message.
+        """
         if not isinstance(parcel, Absent):
             absent = Absent(source=parcel.target, target=parcel.source, reason=Absence.UNKNOWN)
             self._transport.send(node, self._group, [absent])

@@ -1,7 +1,9 @@
-"""Moves leadership off a node with a slow log disk, and makes it campaign last until the disk recovers.
+"""Moves Raft leadership off a node whose log disk is slow, or whose network links are poor.
 
-Nodes exchange their write latencies once a second (`Pace`). A slow leader delays every request, while a quorum can
-commit without a slow follower. A node with poor network links is treated the same way.
+A slow leader delays every request, while a quorum can commit without a slow follower. Until its disk recovers, the node
+also waits longer than other nodes before it starts an election.
+
+To detect a slow disk, nodes send each other their write latencies once a second, in `Pace` messages.
 """
 
 from __future__ import annotations

@@ -1,11 +1,12 @@
-"""Downloads offered snapshots range by range, and resumes after interruptions.
+"""Downloads the Raft snapshots that other nodes offer, range by range, and resumes after interruptions.
 
 The receiver starts with a local file, which comes from its own database or from an interrupted download. For each
 range, it sends the hashes of its pages, and gets only the pages that differ. Starting, resuming and repairing a
 download are thus the same operation.
 
-A newer offer from the same sender does not restart a download, because the newer entries can follow from the log. A
-download restarts if the offer comes from another sender, or is for a new replica that has replaced the local one.
+If the same sender offers a newer snapshot, the download continues, because the replica can get the newer entries from
+the log afterwards. The download restarts if an offer comes from another sender, or if a new replica has replaced the
+local one.
 
 Invariant: the replica gets a file only after every chunk's checksum and the whole file's digest are verified.
 """
@@ -66,7 +67,7 @@ class _Transfer:
     """Whether the completed file has already failed its digest check once."""
 
     def restart(self) -> None:
-        """Starts over with another copy from the sender. Matching local pages are reused."""
+        """Starts the download over, with a new snapshot from the sender. Matching local pages are reused."""
         self.header = None
         self.offset = self.bytes_reused = 0
 

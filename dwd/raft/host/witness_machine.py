@@ -1,8 +1,8 @@
-"""The stub state machine of a witness, which is a voter that stores the log but no data.
+"""The stub state machine of a witness, which is a Raft voter that stores the log but no data.
 
 It keeps only its log position, in memory, and replays the whole log after a restart. It reports every applied entry as
-checkpointed, so it never holds back log compaction. A separate rule limits how far a witness's log is compacted
-(`dwd.raft.core.witness`).
+durable, so it never delays log compaction. Instead, `dwd.raft.core.witness` limits compaction: a witness keeps each
+entry until enough voters with data have it.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
-"""Tracks where each group's durable log starts and ends.
+"""Tracks the bounds of each Raft group's durable log: where it starts and where it ends.
 
-Every new segment begins with a record of these bounds. This code runs on the journal's worker.
+All groups share one journal, which is a series of segment files. Every new segment begins with a record of these
+bounds. This code runs on the journal's writer thread.
 
-Invariant: the bounds describe exactly the written segments, and never include a queued write.
+Invariant: the bounds reflect exactly what has been written to the segments, and never a write that is still queued.
 """
 
 from __future__ import annotations
@@ -44,7 +45,10 @@ Change = LogWrite | Compaction | Removal
 
 @frozen
 class LogNote:
-    """A note attached to a journal write, which lists how that write changes the groups' log bounds."""
+    """The changes that one journal write makes to the groups' log bounds.
+
+    The journal passes this object to `LogSegments.committed` after the write.
+    """
 
     changes: Sequence[Change]
 

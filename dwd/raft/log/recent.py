@@ -14,7 +14,7 @@ from dwd.raft.log.records import ENTRY_HEADER_BYTES
 
 
 class RecentEntries:
-    """The tail of each group's log, as submitted. Only durable entries are evicted, oldest first."""
+    """The newest entries of each group's log, even unwritten ones. Only durable entries are evicted, oldest first."""
 
     def __init__(self, bytes_max: int) -> None:
         self._bytes_max = bytes_max
@@ -23,7 +23,7 @@ class RecentEntries:
         self._arrivals: deque[tuple[GroupId, Entry, int]] = deque()
 
     def append(self, group: GroupId, entries: Sequence[Entry], ticket: int) -> None:
-        """Caches entries. `ticket` identifies the submission that makes them durable."""
+        """Caches entries. `ticket` is the sequence number of the journal write that will make them durable."""
         cached = self._groups.setdefault(group, deque())
         first = entries[0].index
         if cached and first > cached[-1].index + 1:
@@ -36,7 +36,9 @@ class RecentEntries:
             self._bytes += ENTRY_HEADER_BYTES + len(entry.payload)
 
     def mark_durable(self, ticket: int) -> None:
-        """Marks submissions up to `ticket` as durable, and evicts down to the budget."""
+        """Evicts entries while the cache exceeds its budget. The writes with sequence numbers up to `ticket` are
+        durable.
+        """
         while self._bytes > self._bytes_max and self._arrivals and self._arrivals[0][2] <= ticket:
             group, entry, _ = self._arrivals.popleft()
             self._bytes -= ENTRY_HEADER_BYTES + len(entry.payload)
@@ -45,7 +47,10 @@ class RecentEntries:
                 cached.popleft()
 
     def evict_group(self, group: GroupId) -> None:
-        """Drops a group's cache after a reset or removal. Its items in the eviction queue age out normally."""
+        """Drops a group's cached entries after its log is reset or removed.
+
+        The entries still count toward the byte budget until they reach the front of the eviction queue.
+        """
         self._groups.pop(group, None)
 
     def first_cached_index(self, group: GroupId) -> int | None:

@@ -45,7 +45,7 @@ from dwd.runtime.journal.frames import FRAME_BYTES_MAX, Frame
 RECORDS_VERSION = 1
 ENTRY_PAYLOAD_BYTES_MAX = 4 * MIB
 FRAME_ENTRIES_BYTES = 1 * MIB
-"""The size at which a frame takes no more entries, so that the rest of a write goes into the next frame."""
+"""The size at which a frame counts as full. The remaining entries of a write then go into the next frame."""
 
 _WRITE = struct.Struct(">B3xI")
 _HARD_STATE = struct.Struct(">QQQ")

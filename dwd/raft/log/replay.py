@@ -1,16 +1,17 @@
-"""Rebuilds each group's log from a journal's batches, and finds the logs that cannot be verified.
+"""Rebuilds each Raft group's log from the journal that all groups share, and finds the logs that cannot be verified.
 
-After a damaged batch, any group that may have written to that batch is suspect. Each later segment begins with a record
-of every group's last index and term. If a group's replayed log ends at that same index and term, it is complete, by
-Raft's log matching property. Otherwise, the group's log has a gap.
+The journal is a series of segment files, and is written in batches. After a damaged batch, any group that may have
+written to that batch is suspect. Each later segment begins with a record of every group's last index and term. If a
+group's replayed log ends at that same index and term, it is complete, by Raft's log matching property. Otherwise, the
+group's log has a gap.
 
 Entries after the damage are never joined to earlier entries, because the lost writes may have replaced some earlier
 entries. If the damaged batch is the journal's last one, there is no later segment to check against. The suspect groups
 then stay unverified, even across restarts, until their leaders confirm their logs (Doubt.TAIL).
 
 Source: docs/adr/0005-damaged-raft-log-batches.md says why this is safe.
-Hazard: the replay does not find a group that lost all of its records. A caller that has a group's database but no log
-must assume that the replica has forgotten its vote.
+Hazard: if all records of a group were lost, the replay does not report that group at all. A caller that finds a group's
+database but no log must therefore assume that the replica has forgotten its vote.
 """
 
 from __future__ import annotations
@@ -124,7 +125,7 @@ class _Group:
 
 
 class Replay:
-    """Replays a journal. After `run`, `logs`, `bounds` and `indexes` return the store's initial state."""
+    """Replays a journal. After `run`, the methods `logs`, `bounds` and `indexes` return the recovered state."""
 
     def __init__(self) -> None:
         self.damages: list[Damage] = []
@@ -151,7 +152,9 @@ class Replay:
                 group.held.clear()
 
     def mark_tails_unverified(self) -> None:
-        """Marks every group's tail as unverified, because the whole log may be an older copy."""
+        """Marks every group's log as possibly lacking its newest entries. Use it if the journal may be an outdated
+        copy.
+        """
         for group in self._groups.values():
             if group.bounds.doubt is Doubt.NONE:
                 group.bounds.doubt = Doubt.TAIL

@@ -1,4 +1,7 @@
-"""Adapts the Raft log to its disk. As free space shrinks, it uses smaller segments and a smaller total size."""
+"""Adapts the Raft log to the free space on its disk.
+
+As free space shrinks, the log uses smaller segment files and a smaller total size.
+"""
 
 from __future__ import annotations
 
@@ -47,7 +50,7 @@ class LogSpace:
         self._written_ms[segment] = max(stamp_ms(entry.stamp), self._written_ms.get(segment, 0))
 
     def fit_to_free_space(self, free_bytes: int) -> None:
-        """Sets the size of new segments. Seals the current segment if it is much larger, to free its unused space."""
+        """Sets the size of new segments. Ends the current segment if it is much larger, to free its unused space."""
         size = self._policy.allocate_bytes = fit_segment_bytes(free_bytes, self._policy.segment_bytes)
         if self._sizes and self._sizes[newest := max(self._sizes)] > 2 * size:
             self._appender.seal(newest)
@@ -60,10 +63,10 @@ class LogSpace:
             self._appender.seal(last.segment)
 
     def find_last_excess_segment(self, segments: Sequence[int]) -> int:
-        """Returns the newest of the log's segments that is too old or exceeds the byte budget, or 0.
+        """Returns the newest segment that should be deleted because of its age or the log's byte budget, or 0.
 
-        A log over its budget is only reduced to half of the budget. A follower that misses discarded entries needs a
-        snapshot, which also takes disk space.
+        For a log over its budget, enough old segments are selected to shrink it to half of the budget. It keeps that
+        half because a follower that lacks deleted entries needs a snapshot, which also takes disk space.
         """
         size, budget = self._policy.allocate_bytes, self._budget_bytes
         if size < self._policy.segment_bytes:

@@ -1,8 +1,9 @@
 """Opens the Raft log: replays it, records which groups may have lost entries, and truncates a torn last batch.
 
 The order matters, because the torn (partly written) batch is the only evidence that entries may be lost. The affected
-groups are first recorded durably at the start of a new segment, which reuses the torn batch's sequence number. Only
-then is the batch truncated. After a crash between the two steps, recovery finds both the record and the batch.
+groups are first recorded durably at the start of a new segment file, which reuses the torn batch's sequence number.
+Only then is the batch truncated. A crash between the two steps therefore loses no evidence: the next start finds both
+the record and the batch.
 """
 
 from __future__ import annotations
@@ -28,14 +29,18 @@ from dwd.runtime.journal.recovery import Damage, Recovery, reload_last_segment, 
 from dwd.runtime.journal.segments import HEADER_BYTES, JOURNAL_ID_BYTES
 
 IDENTITY_NAME = "journal-id"
-"""The name of the file with the journal's ID and its CRC32C. It keeps the log readable if every header is lost."""
+"""The name of the file that stores the journal's ID and that ID's CRC32C.
+
+Segment headers store the ID too. This copy keeps the log readable if all of those headers are lost.
+"""
 
 
 @frozen
 class Opened:
     """A log that is ready for writes.
 
-    `segments` lists the segments whose opening records are durable, oldest first.
+    `segments` lists the segment numbers, oldest first. A segment is listed only if its opening record, which holds the
+    state of every group, is durable.
     """
 
     policy: LogSegments
@@ -56,10 +61,10 @@ def open_log(
     distrusted: bool = False,
     sector_bytes: int = SECTOR_BYTES,
 ) -> Opened:
-    """Opens the log with blocking I/O.
+    """Opens the log with blocking I/O. Raises Corrupt, VersionRefused or StorageFailed.
 
-    With `distrusted`, every group's tail is durably marked as unverified. Raises Corrupt, VersionRefused or
-    StorageFailed.
+    Pass `distrusted` if the log may be an outdated copy. Every group is then durably marked as possibly lacking its
+    newest entries.
     """
     files.make_directory(directory)
     paths = {n: directory / name for name in files.list(directory) if (n := parse_segment_name(name)) is not None}

@@ -1,10 +1,10 @@
-"""Stores the Raft logs of all of a node's groups in one journal. It implements `LogStore`.
+"""Stores the Raft logs of all of a node's groups in one journal, a series of segment files. It implements `LogStore`.
 
 The event loop indexes the durable entries and caches the newest ones. The journal's thread tracks each group's first
 and last index, and records them at the start of each segment. Both process writes in the order of submission.
 
-Invariants: a read never returns an entry that a later submitted write replaced. A segment is removed only when no group
-needs an entry in it, and both the compactions that freed it and the start of a newer segment are durable.
+Invariants: a read never returns an entry that a later write replaced, even if that write is still queued. A segment is
+removed only after durable compactions have freed all its entries, and a newer segment has been durably started.
 """
 
 from __future__ import annotations
@@ -141,7 +141,7 @@ class RaftLog:
     def write(self, writes: Sequence[LogWrite]) -> Coroutine[Any, Any, None]:
         """Submits the writes at once, and returns an awaitable that completes when they are durable.
 
-        This is not a coroutine function, because its task would start one iteration late on a busy event loop.
+        A coroutine function would submit them one event loop iteration later, which is slow on a busy loop.
         """
         return _await_all([self._submit(part) for part in _split_submissions(writes, self._options.batch_bytes)])
 

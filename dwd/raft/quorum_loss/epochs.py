@@ -3,11 +3,13 @@
 Every Raft message between nodes carries the sender's epoch. A message with an older epoch is refused. A newer epoch
 means that the cluster was recovered without this node. The node is then *fenced*: it stops, and refuses to start again.
 There are two exceptions. A new or wiped node with no replicas adopts the newer epoch. A node that has stored the
-`RecoveryOrder` for that epoch executes the order.
+recovery instructions (`RecoveryOrder`) for that epoch executes them.
+
+The state is kept in this file:
 
     data_dir/recovery.json   {"format": 1, "epoch": N, "fenced_by": N, "order": {...} or null, "done": {...} or null}
 
-The file is stored with the data, so a fenced node can start again once its data directory is emptied.
+Emptying the data directory deletes the file, and so allows a fenced node to start again.
 
 Invariant: the epoch never decreases, and is durable before any message carries it.
 """
@@ -211,7 +213,10 @@ async def _skip_order() -> None:
 
 
 def _ignore_fence(error: BaseException) -> None:
-    """Does nothing. This default callback applies before the host starts. The stored fence still blocks restarts."""
+    """Does nothing. It is the `on_fenced` callback until `Epochs.set_callbacks` is called.
+
+    A node that is fenced during that time still refuses to restart, because recovery.json records the fencing.
+    """
     del error
 
 

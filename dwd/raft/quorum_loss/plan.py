@@ -50,7 +50,7 @@ class ReplicaReport:
     commit: LogIndex
     leads: bool
     doubtful: bool
-    """The replica lost its log tail, so it may lack entries that it acknowledged."""
+    """Whether the end of the replica's log is unverified, so that it may lack entries that it acknowledged."""
     unfit: str
     """Why this replica cannot restore the group (broken, quarantined, no data), or empty if it can."""
     members: tuple[GroupMember, ...]
@@ -105,11 +105,11 @@ class RecoveryPlan:
     """The plan for a whole cluster. Equal plans have the same `hash`."""
 
     epoch: int
-    """The survivors' current epoch."""
+    """The survivors' current recovery epoch, a number that every recovery increases."""
     nodes: tuple[NodeId, ...]
     """The nodes that responded and remain in the cluster."""
     gone: tuple[NodeId, ...]
-    """The nodes that did not respond or have an older epoch. They are fenced until wiped."""
+    """The nodes that did not respond or have an older recovery epoch. They cannot rejoin until their data is wiped."""
     alive: tuple[GroupId, ...]
     """The groups that need no recovery."""
     groups: tuple[GroupPlan, ...]
@@ -141,9 +141,10 @@ def make_plan(reports: Iterable[NodeReport], known: Iterable[NodeId], groups: It
 
 
 def find_still_running(gone: Iterable[NodeId], reports: Iterable[NodeReport]) -> tuple[NodeId, ...]:
-    """Returns the nodes in `gone` that a survivor still hears from, so they are running but unreachable.
+    """Returns the nodes in `gone` that sent no report, but are still running because a survivor hears from them.
 
-    Nodes that sent their own report are omitted. They have an older epoch, and stay excluded although they run.
+    Nodes in `gone` that did send a report are omitted. They have an older recovery epoch, so the plan excludes them
+    even though they are running.
     """
     all_reports = list(reports)
     heard = {node for report in all_reports for node in report.heard}
@@ -250,7 +251,10 @@ class RecoveryOrder:
 
 
 def next_epoch(present: int, chance: int) -> int:
-    """Returns the epoch after `present`. The random `chance` distinguishes it from concurrent recoveries."""
+    """Returns the recovery epoch after `present`.
+
+    `chance` supplies the random low bits, so that two concurrent recoveries get different epochs.
+    """
     return ((present >> EPOCH_CHANCE_BITS) + 1) << EPOCH_CHANCE_BITS | (chance & ((1 << EPOCH_CHANCE_BITS) - 1))
 
 

@@ -1,4 +1,4 @@
-"""The calls with which a leader's reconciler creates and drops replicas on other nodes."""
+"""Client calls with which a Raft group's leader creates and drops the group's replicas on other nodes."""
 
 from __future__ import annotations
 

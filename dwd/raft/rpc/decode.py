@@ -1,4 +1,7 @@
-"""Decodes protobuf messages into the core's types. Malformed input raises Corrupt, which ends its stream."""
+"""Decodes protobuf messages into the Raft message classes.
+
+Malformed input raises Corrupt, which ends the gRPC stream that carried it.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +35,11 @@ _KINDS = {int(kind): kind for kind in EntryKind}
 
 
 def frame(encoded: bytes) -> tuple[NodeId, NodeId, int, dict[GroupId, list[Parcel]], int]:
-    """Returns (source node, target node, recovery epoch, messages by group, gap in ms). Raises Corrupt."""
+    """Decodes a frame, which is a batch of Raft messages from one node. Raises Corrupt.
+
+    Returns (source node, target node, recovery epoch, messages by group, gap in ms). The gap is the pause that the
+    source asks its peers to leave between the frames that they send to it.
+    """
     try:
         decoded = pb.Frame.FromString(encoded)
         parcels: dict[GroupId, list[Parcel]] = {}

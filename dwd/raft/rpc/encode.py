@@ -1,4 +1,4 @@
-"""Encodes the core's messages as protobuf.
+"""Encodes Raft messages as protobuf.
 
 A leader sends the same entries to every follower. `Encoder` therefore serializes each run of consecutive entries once,
 and caches the last few runs. The cache key is the group, the first index, the last index and the last term. By the log
@@ -39,7 +39,11 @@ The cache is large enough for a few groups to encode each run once for all their
 
 
 class Encoder:
-    """Encodes one transport's messages into frames. It calls `epoch` and `gap_ms` for each frame."""
+    """Encodes Raft messages into frames, which are batches of messages for one node.
+
+    Each frame also carries the results of two callbacks. `epoch` returns the number that identifies the last recovery
+    from quorum loss. `gap_ms` returns the pause that this node asks its peers to leave between frames.
+    """
 
     def __init__(self, node: NodeId, epoch: Callable[[], int], gap_ms: Callable[[], int] = int) -> None:
         self._node = node

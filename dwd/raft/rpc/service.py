@@ -1,4 +1,7 @@
-"""The Raft gRPC service: receives frames, serves snapshots and creates replicas. The server authorizes callers."""
+"""The Raft gRPC service: receives frames (batches of Raft messages), serves snapshots, and creates and drops replicas.
+
+Callers are authorized by the gRPC server before they reach this service.
+"""
 
 from __future__ import annotations
 
@@ -34,8 +37,8 @@ SERVICE = "dwd.raft.v1.Raft"
 class RaftService:
     """Serves Raft calls, and refuses them until `open` is called.
 
-    `announce` sends the local recovery epoch to a node. `introduce` receives the peer addresses in a request to create
-    a replica.
+    `announce` sends a node the local recovery epoch, which identifies the cluster's last recovery from quorum loss.
+    `introduce` is called with the peer addresses that come with each request to create a replica.
     """
 
     def __init__(

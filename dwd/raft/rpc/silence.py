@@ -18,7 +18,8 @@ SILENT_LOOKS = 2
 TURNS_A_FRAME = 4
 """The number of event loop iterations budgeted for reading one frame.
 
-This is one more than gRPC needs, so that a backlog of frames shrinks.
+This is one more than gRPC needs. Peers therefore send frames more slowly than this node reads them, and any backlog
+shrinks.
 """
 LATE_SECONDS = 0.01
 GAP_MS_MIN, GAP_MS_MAX = 80, 400
@@ -27,9 +28,9 @@ GAP_MS_MIN, GAP_MS_MAX = 80, 400
 Below the minimum, a node keeps up without a gap. At the maximum, two heartbeats still fit in an election timeout.
 """
 OVERLOADED_MS, OVERLOADED_LOOKS = 200, 40
-"""The requested pause between frames that marks a node as overloaded, and for how many polls the mark lasts.
+"""A node that requests a pause of OVERLOADED_MS or more counts as overloaded for the next OVERLOADED_LOOKS polls.
 
-The mark must last a while, because even an overloaded event loop has some short iterations.
+One poll would not be enough, because even an overloaded event loop has some short iterations.
 """
 HEARD_LOOKS = 6
 """The number of polls without a frame after which an overloaded node may be dead rather than slow."""
@@ -102,7 +103,7 @@ class Gaps:
         self._heard: deque[frozenset[NodeId]] = deque(maxlen=HEARD_LOOKS)
 
     def reset(self) -> None:
-        """Stops requesting a gap between frames, and clears every node's overload mark."""
+        """Stops requesting a pause between frames, and forgets which nodes are overloaded."""
         self.own_ms = 0
         self._overloaded.clear()
 

@@ -44,7 +44,7 @@ TRANSFER_SECONDS_MAX = 24 * 3600.0
 DELIVER = "/dwd.raft.v1.Raft/Deliver"
 LIMITS = SenderLimits()
 APPEND_BYTES_MAX = 2 * MIB
-"""The size of the largest Append.
+"""The size of the largest `Append` message (Raft's AppendEntries).
 
 Entries are added until an Append holds 1 MiB, and the last entry may add another 1 MiB.
 """
@@ -57,7 +57,7 @@ if LIMITS.bundle_bytes + APPEND_BYTES_MAX > MESSAGE_BYTES_MAX:
 
 
 class GrpcTransport:
-    """Implements `Transport`. `register` its services before the server starts; calls are refused until `start`."""
+    """Implements `Transport`. Call `register` before the gRPC server starts. Incoming calls fail until `start`."""
 
     def __init__(
         self,
@@ -154,15 +154,15 @@ def _log_task_failure(name: str, error: BaseException) -> None:
 class PeerStream:
     """Sends one kind of Raft message to one node, in order and through a bounded queue.
 
-    Each message is sent at most once, because Raft retransmits.
+    Messages travel in batches called frames. Each message is sent at most once, because Raft retransmits.
 
     An empty Append carries only the commit index, which the next Append, heartbeat or read reply carries too. An empty
-    Append therefore waits `NEWS_SECONDS` for a later message to replace it. Under load this saves half of the messages
+    Append therefore waits `NEWS_SECONDS` for a later Append to replace it. Under load this saves half of the messages
     of a commit.
 
-    Any frame shows that this node is alive. So a node heartbeat (`Beat`) that follows other messages waits to share a
-    frame with the next messages. If no messages come, the next Beat is sent instead. A Beat never waits in an idle
-    cluster, or if it reports a change of activity.
+    Any frame shows that this node is alive. If other messages were sent since the last node heartbeat (`Beat`), the
+    next Beat therefore waits to share a frame with later messages. If none come, the Beat after it is sent instead. A
+    Beat never waits if the cluster is idle, if its `activity` has changed, or if its `late` field lists any nodes.
 
     Calls `on_broken` whenever the stream breaks or cannot be opened. The owner runs `run` as a task.
     """

@@ -20,7 +20,7 @@ from dwd.runtime.files import File
 from dwd.runtime.os_files import OsFiles, sync_temporary_file
 
 CopyOwn = Callable[[Path], object]
-"""Writes a copy of the replica's own state. It blocks."""
+"""A blocking function that copies the local replica's state to the given path."""
 
 
 class IncomingFile:

@@ -1,12 +1,11 @@
 """Compares snapshot files by page hashes, to find the pages that the receiver lacks.
 
-Both sides split the file into pages of PAGE_BYTES, the database page size. The last may be shorter. A page's hash is
-HASH_BYTES of SHA-256, which is hashlib's fastest on current CPUs and releases the GIL. The file's digest covers its
-size and all page hashes, so one pass yields both.
+Both sides split the file into pages of PAGE_BYTES, the database page size. The last page may be shorter. A page's hash
+is the first HASH_BYTES of its SHA-256. That algorithm is hashlib's fastest on current CPUs, and releases the GIL. The
+file's digest is computed from its size and all page hashes, so one read yields both the hashes and the digest.
 
 Source: the idea of SQLite's sqlite3_rsync.
-
-Invariant: at most one slice of a file is in memory at a time.
+Invariant: files are hashed in slices of SLICE_BYTES, and only one slice is in memory at a time.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ PAGE_BYTES = 4 * KIB
 HASH_BYTES = 16
 """The size of a page hash, which is part of the wire protocol. Collisions are negligible with 128 bits."""
 RANGE_BYTES = 64 * MIB
-"""The size of one range request."""
+"""How much of the file the receiver compares and fetches with one request."""
 SLICE_BYTES = 1 * MIB
 """The number of bytes read and hashed at a time."""
 

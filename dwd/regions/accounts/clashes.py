@@ -34,11 +34,13 @@ def list_differing_settings(view: ControlView, other: Account) -> list[str]:
 
 
 def plan_automatic_merge(view: ControlView, federation: Federation, other: Account) -> MergeBuckets | None:
-    """Returns the command that merges two buckets of the same name, if this region created the newer bucket.
+    """Returns the command that merges the local bucket into `other`, a bucket of the same name from another region.
 
-    Both buckets must have the same owner and settings, so that nobody gains access. A bucket created before its cluster
-    joined the federation is not merged, because the shared name is accidental. Such a bucket is recognized by a
-    creation time earlier than the timestamp in its federation-wide id.
+    Returns None unless this region created the local bucket, and that bucket is the newer one. Both buckets must have
+    the same owner and settings, so that nobody gains access. Strongly consistent buckets are not merged.
+
+    A bucket created before its cluster joined the federation is not merged either, because the shared name is
+    accidental. Such a bucket is recognized by a creation time earlier than the timestamp in its federation-wide id.
     """
     name, own = other.name, federation.own
     local, row = view.shared_bucket_id(name), view.bucket(name)
@@ -69,9 +71,10 @@ def plan_requested_merge(view: ControlView, federation: Federation, other: Accou
 
 
 def plan_replicated_merge(view: ControlView, name: str, here: int) -> MergeBuckets:
-    """Returns the command that repeats a bucket merge locally, after another region has merged the bucket `here`.
+    """Returns the command that repeats locally a bucket merge that another region has made.
 
-    Merges in several regions can form a cycle. Then the oldest bucket in the cycle survives.
+    `here` is the federation-wide id of the local bucket. Merges in several regions can form a cycle. Then the oldest
+    bucket in the cycle survives.
     """
     chain = [here]
     while (into := _find_merge_target(view.replicated_bucket_state(name, chain[-1]))) and into not in chain:

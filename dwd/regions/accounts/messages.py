@@ -67,7 +67,7 @@ class KeyState:
 class KeyStates:
     """A region's named encryption keys.
 
-    `shared` is True once the region's active cluster version supports replicating keys.
+    `shared` is True once the region's cluster has been upgraded to a version that can replicate keys.
     """
 
     keys: tuple[KeyState, ...] = ()

@@ -58,11 +58,12 @@ _log = structlog.get_logger("dwd.accounts")
 class AccountReceiver:
     """Applies other regions' changes to users, access keys and buckets.
 
-    Any node serves `OfferAccounts`. On the control group's leader, this is also the `Worker` that creates and deletes
-    local buckets.
+    Any node serves `OfferAccounts`. On the leader of the control Raft group, this is also the `Worker` that creates and
+    deletes local buckets.
 
-    The callback `require_confirmed` raises if this region may have restarted on outdated disks. Such disks may hold
-    objects that were deleted since, and those objects must not bring a deleted bucket back.
+    The callback `require_confirmed` raises if this region may have restarted on outdated disks. It is called before a
+    bucket is deleted, because a bucket that still has objects here is revived instead. Objects that exist only on
+    outdated disks must not cause that.
     """
 
     name = "accounts.settle"
@@ -128,9 +129,9 @@ class AccountReceiver:
         return {bucket.name for bucket in unsettled if clashes.is_clash(view, bucket)} - ending
 
     async def _show_protections(self) -> None:
-        """Reapplies the bucket protections that arrived before the control group's version could enforce them.
+        """Reapplies the bucket protections (labels, retentions and holds) that arrived before they could be enforced.
 
-        The work is done only once, after that version becomes active.
+        This is done only once, after the cluster has been upgraded to RECORDS_VERSION, which enforces them.
         """
         active = self._meta.version(CONTROL_GROUP) >= RECORDS_VERSION
         for account in self._meta.view.iter_unapplied_protections() if active and not self._protections_applied else ():
@@ -138,9 +139,9 @@ class AccountReceiver:
         self._protections_applied = active
 
     async def _merge_pending_keys(self) -> None:
-        """Merges the named keys that were created or announced before the cluster version could replicate keys.
+        """Merges the named encryption keys that were created or received before this cluster could replicate keys.
 
-        The work is done only once, after that version becomes active.
+        This is done only once, after the cluster has been upgraded to `named_keys.VERSION`.
         """
         if not self._keys_shared and self._meta.version(CONTROL_GROUP) >= named_keys.VERSION:
             for account in self._meta.view.list_pending_key_accounts():
@@ -185,8 +186,9 @@ class AccountReceiver:
         return AccountsDigest(digest=(await self._meta.read(SumAccounts(), deadline=self._new_deadline())).digest)
 
     async def _merge_page(self, page: Sequence[OfferedAccount]) -> None:
-        """Merges a page of accounts, ordered so that protections are in place before the accounts that they protect.
+        """Merges a page of accounts, ordered so that protections are in place before the buckets that they protect.
 
+        Protections (labels, retentions and holds) and named encryption keys are also replicated as accounts.
         Cluster-wide protections come first, then other protections and named keys, then all other accounts.
         """
         for rank in range(3):
@@ -194,9 +196,9 @@ class AccountReceiver:
                 await for_each_concurrent(batch, self._merge, at_once=min(len(batch), MERGES_AT_ONCE))
 
     async def _merge(self, offered: OfferedAccount) -> None:
-        """Merges one account into the control state.
+        """Merges one account into the state of the control Raft group.
 
-        An invalid or oversized account is logged and skipped, so the two regions' digests stay different.
+        An invalid or oversized account is logged and skipped. The two regions' account digests then stay different.
         """
         account, sealed = offered.account, b""
         if len(encode_value(offered)) > ACCOUNT_BYTES_MAX:

@@ -30,7 +30,7 @@ ASK_SECONDS = 30.0
 RETRY_SECONDS = 1.0
 COMPARE_SECONDS = 15.0
 DIFFERENCES_MAX = 3
-"""The number of consecutive comparisons with the same two unequal digests after which all accounts are resent."""
+"""How many comparisons in a row must find the same pair of unequal digests before all accounts are resent."""
 
 _log = structlog.get_logger("dwd.accounts")
 
@@ -45,9 +45,9 @@ class _Follower(Destination):
 
 
 class AccountSender:
-    """The `Worker` that sends account changes to other regions, on the control group's leader.
+    """The `Worker` that sends account changes to other regions. It runs on the leader of the control Raft group.
 
-    `wake` asks the runner to call `work` soon.
+    The callback `wake` requests that `work` be called soon.
     """
 
     name = "accounts.send"

@@ -1,4 +1,7 @@
-"""Finds conflict records and reads the conflicting versions (*sides*). It works on any node, by querying shards."""
+"""Finds the records of conflicting writes from different regions, and reads the conflicting versions (*sides*).
+
+It queries the metadata shards, so it works on any node.
+"""
 
 from __future__ import annotations
 
@@ -96,9 +99,9 @@ async def read_decisions(meta: MetaClient, bucket: str, *, deadline: float) -> l
 
 
 def create_decryptor(context: Context, row: BucketRow, side: ObjectRow) -> Unsealer:
-    """Returns the decryptor for one version.
+    """Returns the decryptor for one conflicting version.
 
-    Raises InvalidArgument geo.conflict_customer_key, and the errors of `ObjectKeys`.
+    Raises InvalidArgument if the version uses a customer-provided key (SSE-C), and the errors of `ObjectKeys`.
     """
     if needs_customer_key(side):
         raise InvalidArgument(

@@ -62,14 +62,14 @@ class OpenConflict:
     automatic: bool = False
 
     async def keep_one(self, keep: Keep, *, deadline: float) -> None:
-        """Keeps either the current or the conflicting version."""
+        """Keeps either the current version or the losing version, and drops the other."""
         await self._commit_resolution(self._build_command(keep), deadline)
 
     async def keep_both(self, suffix: str, *, deadline: float) -> None:
-        """Keeps both versions by moving the losing version to its key plus `suffix`.
+        """Keeps both versions by moving the losing version to its object key plus `suffix`.
 
-        No block is copied. Only the key envelope and inline data are re-encrypted, because they are bound to the
-        object's key.
+        No data block is copied. Only the wrapped encryption key and any data stored in the metadata row are
+        re-encrypted, because their encryption is bound to the object key.
         """
         meta, bucket, loser = self.context.meta, self.row.name, self.record.loser_row
         key = loser.key + suffix

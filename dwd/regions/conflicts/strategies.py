@@ -1,8 +1,10 @@
-"""Decides, without side effects, how a bucket's strategy resolves a conflict and which region does it.
+"""Decides how a bucket's strategy resolves a conflict between two regions' writes, and which region resolves it.
 
-Invariant: automatic resolution always ends, although a resolution is itself a write that can conflict. The priority
-strategy either gives the key a value from a region of higher priority, or replaces a write that can never return. The
-merge strategy closes one conflict record and opens no new one.
+The functions have no side effects.
+
+Invariant: automatic resolution always ends, although a resolution is itself a write that can conflict. Each resolution
+by priority moves the key to a value of higher priority, or replaces a write that can never win again. Each merge closes
+one conflict record and opens no new one.
 """
 
 from __future__ import annotations
@@ -115,7 +117,7 @@ def needs_customer_key(row: ObjectRow) -> bool:
 
 
 def writer_of(register: Register, charter: FederationConfig) -> Region:
-    """Returns the region where a client originally wrote the register's value. Raises NotFound."""
+    """Returns the region where a client originally wrote the version that `register` describes. Raises NotFound."""
     return charter.region_by_number(region_of(origin_of(register)))
 
 
@@ -126,7 +128,8 @@ def _plan_unless_blocked(obstacle: str, keep: Keep, words: str) -> Plan:
 def _outranks(loser: Register, rival: Register, charter: FederationConfig) -> bool:
     """Returns whether `loser` has a higher priority than `rival`.
 
-    A retracted resolution gets the rank of the version that it had chosen, so that version is restored.
+    `rival` may be a deletion that retracts an earlier resolution. It then ranks just below the version that the
+    resolution had chosen, so that version is restored.
     """
     ours, theirs = ((writer_of(side, charter).priority, origin_of(side), not side.deleted) for side in (loser, rival))
     return ours > theirs

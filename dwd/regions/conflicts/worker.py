@@ -1,8 +1,8 @@
-"""Applies each bucket's conflict strategy in the shards that this node leads.
+"""Automatically resolves conflicts between regions' writes, in the metadata shards that this node leads.
 
-A shard has a record for each unresolved conflict. The worker scans these records in rounds, taking one page from each
-bucket in turn. It keeps no state that a new leader would need. It queries the shards only if one has changed or a
-resolution is due.
+A shard has a record for each unresolved conflict, and each bucket has a strategy for resolving them. The worker scans
+these records in rounds, taking one page from each bucket in turn. It keeps no state that a new leader would need. It
+queries the shards only if one has changed or a resolution is due.
 """
 
 from __future__ import annotations
@@ -28,7 +28,10 @@ from dwd.runtime.worker import Progress
 LOOK_SECONDS = 1.0
 STEP_SECONDS = 30.0
 REST_MS_A_RECORD, REST_MS_MAX = 5, 300_000
-"""The pause between rounds per open conflict, and the longest pause. Pausing limits the load on a busy shard."""
+"""How much each open conflict adds to the pause between rounds, and the longest pause.
+
+Pausing limits the load on a busy shard.
+"""
 RETRY_MS_MIN, RETRY_MS_MAX = 2_000, 3_600_000
 FAILED_MAX = 10_000
 """The maximum number of failed records whose backoff is tracked."""
@@ -42,7 +45,8 @@ OPEN = gauge(
 class Resolver:
     """The worker that resolves conflicts. `open_records` is the number of open conflicts in its last round.
 
-    `require_confirmed` raises if the records may come from outdated disks and already be resolved.
+    The callback `require_confirmed` raises if this region may have restarted on outdated disks. Such disks may list
+    conflicts that have already been resolved.
     """
 
     name = "conflicts.resolve"

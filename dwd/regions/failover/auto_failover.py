@@ -24,7 +24,7 @@ _EXCHANGING = frozenset({RegionState.ACTIVE, RegionState.DRAINING})
 class AutoFailover:
     """The `Worker` that starts automatic failovers and reopens this region after it was fenced.
 
-    It runs on the leader of the control group.
+    It runs on the leader of the control Raft group, which holds the cluster-wide state.
     """
 
     name = "failover.warden"
@@ -34,10 +34,9 @@ class AutoFailover:
         self._parts = parts
         self._epoch = 0
         self._marks: dict[tuple[RegionId, RegionId], int] = {}
-        """For each (source, target) pair of regions, the position in the change feed that replication must reach.
+        """For each (source, target) pair of regions, the timestamp up to which all changes must be replicated.
 
-        This region reopens only after all positions are reached. The positions are reset when the region's epoch
-        changes.
+        This region reopens only after all pairs reach their timestamps. They are reset if it is fenced again.
         """
         self._proofs: dict[RegionId, SyncCheck] = {}
 
@@ -68,10 +67,10 @@ class AutoFailover:
             await parts.change_config(lambda newest: transitions.record_data_loss(newest, record.name, risk))
 
     async def _readmit_if_synced(self, federation: Federation) -> None:
-        """Reopens this fenced region once the replication backlogs are empty and the Merkle trees match.
+        """Reopens this fenced region once the replication backlogs are empty and its Merkle trees match the others'.
 
-        Only the trees reveal data that was lost by restarting on outdated disks. The region stays closed while another
-        region refuses its changes, unless an operator waives this condition.
+        Empty backlogs are not enough, because they do not show data that a region lost by restarting on outdated disks.
+        The region also stays closed while another region rejects its changes, unless an operator waives this condition.
         """
         parts, own = self._parts, federation.own
         if own.epoch != self._epoch:
@@ -92,8 +91,9 @@ class AutoFailover:
     async def _has_refused_changes(self, federation: Federation, peers: list[Region]) -> bool:
         """Returns whether this region must stay closed because another region rejected some of its changes.
 
-        Dead letters that were just requeued count too. A backlog is ignored while bucket names clash, because such
-        buckets do not replicate.
+        Rejected changes are kept as dead letters. Any remaining backlog counts too, because it may hold dead letters
+        that were just requeued. The backlog is ignored while two regions have different buckets of the same name,
+        because such buckets do not replicate.
         """
         parts, own = self._parts, federation.own
         for peer in peers:

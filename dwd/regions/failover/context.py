@@ -67,14 +67,17 @@ class FailoverContext:
     async def describe_readiness(self, source: Region, target: Region, *, is_lost: bool = False) -> list[str]:
         """Returns lines of text that say why `target` may not be ready to replace `source`.
 
-        Findings can change at any time, so a job plan lists them among its estimates.
+        These reasons can change at any time, so a job plan shows them as estimates, not as fixed parts of the plan.
         """
         return await self.readiness.describe(source, target, is_lost=is_lost) if self.readiness else []
 
     async def change_config(
         self, amend: Callable[[FederationConfig], FederationConfig], *, without: int = 0
     ) -> FederationConfig:
-        """Changes the federation config."""
+        """Applies `amend` to the config that all regions share, and returns the result once a majority accepts it.
+
+        `without` is the number of a region to exclude from the vote, or 0.
+        """
         return await self.paxos.change(amend, without=without, deadline=self.soon())
 
     async def finish_failover(self, name: str, *, without: int = 0) -> Failover:
@@ -105,8 +108,10 @@ class FailoverContext:
     async def wait_for_lease_expiry(self, fenced: Region, lease_ms: int) -> None:
         """Waits until a fenced region can no longer acknowledge writes, even if it has not learned that it is fenced.
 
-        A region renews its lease by reaching a majority of regions, but regions that know of the fence do not count.
-        This method therefore first sends the config to the other regions, and then waits for the lease to expire.
+        A fenced region is one that an unplanned failover has closed to writes. It keeps writing while it can renew its
+        lease by reaching a majority of regions. Regions that know of the failover refuse the renewal. This method
+        therefore first sends the new config to the other regions, and then waits for the lease to expire.
+
         Raises Unavailable if the regions that did not receive the config are enough to renew the lease.
         """
         federation = await self.paxos.read_federation(deadline=self.soon())

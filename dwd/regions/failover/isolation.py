@@ -3,9 +3,9 @@
 A region holds a lease for LEASE_MS after it last reached a majority of regions. If the region is set to reject writes
 without a lease, a failover waits for that lease to expire.
 
-Hazard: each node times the lease with its own clock. A failover waits CLOCKS_APART_MS longer, for nodes whose clock is
-behind that of their control group's leader. A node that is even further behind still acknowledges writes after the
-failover has stopped waiting.
+Hazard: the leader of the control Raft group records when the lease began, but each node checks it with its own clock. A
+node whose clock is behind therefore sees the lease expire late, so a failover waits CLOCKS_APART_MS longer. A node that
+is even further behind still acknowledges writes after the failover has stopped waiting.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from dwd.regions.settings import WHEN_CUT_OFF, WhenCutOff
 LEASE_MS = 15_000
 """How long a region keeps serving clients after it last reached a majority."""
 LEASE_VERSION = 19
-"""The first active cluster version at which every node of a region enforces the region's lease."""
+"""The cluster version from which every node of a region enforces the region's lease."""
 CLOCKS_APART_MS = 2_000
 MEMBERS_MIN = 3
 """The minimum number of regions for the isolation policy to apply.
@@ -42,7 +42,7 @@ def get_isolation_policy(view: ControlView, federation: Federation) -> WhenCutOf
 class Isolation:
     """Reports whether this region has been cut off from the majority for too long to serve clients.
 
-    It implements `dwd.objects.regions_port.Lease` from the local control state, without network calls.
+    It implements `dwd.objects.regions_port.Lease` from this node's copy of the cluster state, without network calls.
     """
 
     def __init__(self, view: ControlView, clock: Clock) -> None:

@@ -40,9 +40,10 @@ class FailoverSpec:
     def build_record(
         self, manner: FailoverKind, *, name: str = "", by: str = "", reason: str = "", now: int = 0
     ) -> Failover:
-        """Builds the failover record for this spec.
+        """Builds the record of this failover for the federation config.
 
-        Planning builds a record without a name, to check that the state transition would be allowed.
+        While a job is being planned, `name` is left empty. That record only tests whether the failover would be
+        allowed.
         """
         return Failover(
             name=name, manner=manner, source=self.source, target=self.target, by=by, reason=reason, began_unix_ms=now
@@ -129,16 +130,17 @@ def build_catch_up_hint(region: Region) -> str:
 
 
 def require_force(code: str, danger: str, advice: str, *, force: bool) -> str:
-    """Raises SafetyRefused unless `force` is true. Otherwise returns `danger`, for use as a warning in the plan."""
+    """Raises SafetyRefused unless `force` is true. With `force`, returns `danger` for use as a warning in the plan."""
     if not force:
         raise SafetyRefused(code, danger, hint=f"{advice}, or pass --force to accept the risk")
     return danger
 
 
 async def check_majority(parts: FailoverContext, lost: Region, *, force: bool) -> tuple[str, ...]:
-    """Returns a warning if a majority is possible only by excluding `lost` from the vote.
+    """Checks that a majority of regions can accept a change of the federation config, and returns any warnings.
 
-    Raises SafetyRefused in that case without `force`, or Unavailable.
+    If a majority is possible only by excluding `lost` from the vote, returns a warning with `force`, and raises
+    SafetyRefused without it. Raises Unavailable if excluding `lost` would not help.
     """
     matrix = await parts.read_health_matrix()
     if matrix.classify_partition() is not Partition.SPLIT or lost.name not in matrix.list_unreachable():

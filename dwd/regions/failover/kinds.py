@@ -11,7 +11,7 @@ from dwd.regions.failover.unplanned import FenceKind
 
 
 def failover_kinds(parts: FailoverContext) -> tuple[JobKind, ...]:
-    """Creates the failover, failback, drain, fence, removal and seeding job kinds."""
+    """Creates the job kinds that fail over, fail back, drain, fence (close by force), remove or seed a region."""
     return (
         *(PlannedKind(parts, manner) for manner in NAMES),
         FenceKind(parts),

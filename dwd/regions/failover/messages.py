@@ -20,9 +20,10 @@ class Probe(Ask[Outlook]):
     audience: ClassVar[Audience] = Audience.STALE
     missing: tuple[RegionId, ...] = ()
     epoch: int = 0
-    """The caller's epoch if a response will renew the caller's lease, and otherwise 0.
+    """The calling region's epoch, a number that increases each time the region is forcibly failed over.
 
-    A region that knows a newer epoch for the caller rejects the probe.
+    It is 0 unless a response will renew the caller's lease on accepting writes. A region that knows a newer epoch for
+    the caller rejects the probe, so that it does not renew the lease.
     """
 
 
@@ -31,10 +32,10 @@ class RegionStanding:
     """The responding region's replication status toward the requested target regions."""
 
     mark: int
-    """The position in the change feed up to which the backlog was counted.
+    """The timestamp up to which changes were counted in the backlog.
 
-    It is the position in the request, or else a position after all current changes. It is 0 while some bucket's feed is
-    incomplete.
+    It is `AskStanding.mark` if that was set, or else a timestamp that covers all current changes. In the second case,
+    it is 0 while a shard has not yet queued all objects of a bucket for replication.
     """
     arrears: Arrears
     accounts_differ: bool
@@ -60,21 +61,25 @@ class AskStanding(Ask[RegionStanding]):
     charter: bytes
     towards: tuple[RegionId, ...]
     mark: int = 0
-    """The position in the change feed after which changes are not counted.
+    """The timestamp after which changes are not counted, or 0 to count all current changes.
 
-    The limit is needed because a region that is closed to writes still relays other regions' changes.
+    Without this limit, the backlog might never be empty, because even a closed region relays other regions' changes.
     """
     without_parked: bool = False
-    """Whether to leave out the changes that need an operator: dead letters, and buckets whose names clash."""
+    """Whether to leave out the changes that need an operator.
+
+    These are dead letters (rejected changes), and changes to buckets whose name means another bucket in another region.
+    """
     without_accounts: bool = False
     """Whether to skip comparing users, keys and buckets.
 
     The comparison needs a call in the reverse direction, which can fail briefly after a region joins.
     """
     check_disks: bool = False
-    """If true, the request fails with geo.old_disks while the responding region is catching up.
+    """Whether to fail with geo.old_disks if the responding region has restarted on outdated disks.
 
-    It also fails if a target region proves that the responding region's disks are outdated.
+    The request fails until that region has caught up. The regions in `towards` are asked whether its disks are
+    outdated.
     """
     bucket: str = ""
     """Limits the backlog to this bucket. Release 1.1 ignores it and counts all buckets."""

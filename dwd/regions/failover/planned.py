@@ -179,7 +179,10 @@ class PlannedKind:
 
 
 def _refuse_clashes(status: RegionStanding) -> None:
-    """Raises SafetyRefused if bucket names clash. Such buckets never replicate, so lag would never reach zero."""
+    """Raises SafetyRefused if two regions have different buckets of the same name.
+
+    Such buckets do not replicate, so the replication lag would never reach zero.
+    """
     if status.clashing:
         raise SafetyRefused(
             "failover.bucket_names_clash",

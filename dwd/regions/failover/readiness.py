@@ -1,7 +1,7 @@
-"""Checks, on request and every few minutes, whether each region that stores objects is ready to replace each other one.
+"""Checks whether each region that stores objects is ready to take over the clients of any other such region.
 
-Each region stores the last known configuration (inventory) of the others. It can thus still compare itself with a
-region that has been lost.
+The check runs on request and every few minutes. Each region stores the last known configuration (inventory) of the
+others. It can thus still compare itself with a region that has been lost.
 
 Invariants: a region that could not be asked never counts as ready. The check is only advice: neither its findings nor
 its errors stop a failover.
@@ -77,7 +77,7 @@ class _Response:
 class ReadinessMonitor:
     """The `Worker` that checks whether the regions are ready for a failover.
 
-    It runs on the control group's leader, but any node answers `AskInventory`.
+    It runs on the leader of the control Raft group, but any node answers `AskInventory`.
     """
 
     name = "failover.readiness"
@@ -92,7 +92,7 @@ class ReadinessMonitor:
         self.collect: Callable[[], Awaitable[Inventory]] | None = None
         """The callback that collects this region's configuration.
 
-        A higher layer sets it, because features own most configuration.
+        It is set from outside, because most configuration belongs to `dwd.features`, which is a higher layer.
         """
         links.serve(AskInventory, self._serve_inventory)
 
@@ -150,7 +150,10 @@ class ReadinessMonitor:
         return lines
 
     async def _wait_for_backlogs(self, matrix: Matrix, directions: list[Direction], seconds: float) -> Matrix:
-        """Polls for up to `seconds` until all backlogs are known. A restarted region needs a few probes to report."""
+        """Polls for up to `seconds` until all replication backlogs are known.
+
+        A region that has just restarted reports its backlogs only after a few health probes.
+        """
         for _ in range(int(seconds / POLL_SECONDS)):
             if all(matrix.find_backlog(direction.source, direction.target) is not None for direction in directions):
                 break

@@ -1,8 +1,8 @@
 """Probes the other regions, and stores each region's report of which regions it can reach.
 
-The reports are stored in the control group. Only that group's leader sends probes, so the traffic between two regions
-does not grow with their size. Any node can answer a probe, but needs a linearizable read of its control group to do so.
-A region that has lost its quorum therefore appears to be down.
+The reports are stored in the control Raft group, which holds the cluster-wide state. Only that group's leader sends
+probes, so the traffic between two regions does not grow with their size. Any node can answer a probe, but needs a
+linearizable read of its control group to do so. A region that has lost its quorum therefore appears to be down.
 """
 
 from __future__ import annotations

@@ -125,7 +125,7 @@ class RegionRemoveKind:
 
 
 def _find_endangered_buckets(charter: FederationConfig, region: Region) -> list[str]:
-    """Returns the strong buckets that would lose their majority or their second copy without the region."""
+    """Returns the strongly consistent buckets that would lose their majority or second copy without the region."""
     remaining = {member.number for member in charter.members()} - {region.number}
     return [
         pact.bucket

@@ -27,7 +27,10 @@ AT_ONCE = {"serve": "now"}
 """The job arguments that mark the region as ready without waiting for its data."""
 LOOK_SECONDS = 1.0
 REST_FACTOR = 5
-"""The pause between polls, as a multiple of the last poll's duration. Counting a long backlog loads the sender."""
+"""The pause between polls, as a multiple of the last poll's duration.
+
+Each poll makes the sending regions count their backlogs, which is expensive if a backlog is long.
+"""
 EXAMPLE_RATES = {"100 Mbit/s": 12_500_000, "1 Gbit/s": 125_000_000}
 
 
@@ -102,7 +105,8 @@ class SeedKind:
     async def _wait_until_seeded(self, job: RunningJob) -> None:
         """Waits until this region knows every bucket and has its initial copy of each.
 
-        Every source region queues all objects, but only one copy is sent. So the largest backlog counts, not the sum.
+        Progress is measured by the largest backlog of any source region, not by their sum. The reason is that every
+        source queues all objects, but only one copy of each is sent.
         """
         parts, total, left_before = self._parts, job.plan.total, 0
         while True:

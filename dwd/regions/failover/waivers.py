@@ -22,7 +22,7 @@ class Waiver:
 
 
 async def waive_refused_changes(context: FailoverContext, region: Region) -> None:
-    """Stores a waiver for the region's current epoch. Raises InvalidArgument if `region` is not the local one."""
+    """Stores a waiver that lasts until the region is fenced again. Raises InvalidArgument for a remote region."""
     if (await context.paxos.read_federation(deadline=context.soon())).own.number != region.number:
         message = f"only region {region.name} can decide to reopen with rejected changes"
         raise InvalidArgument("failover.other_region", message, hint="select it with --context")

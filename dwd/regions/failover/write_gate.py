@@ -1,4 +1,4 @@
-"""Blocks or allows shard writes according to the federation config, and reports what is left to replicate.
+"""Blocks or allows writes to metadata shards according to the federation config, and reports the replication backlog.
 
 Each shard has a write gate, which rejects writes while the region is closed to clients.
 

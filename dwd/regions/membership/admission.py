@@ -61,9 +61,10 @@ class RegionAdmission:
 
 
 def require_admitted(region: Region, epoch: int, audience: Audience) -> Region:
-    """Returns the region if it may send the request.
+    """Returns the region if it may send a request. Raises PermissionDenied or Unavailable otherwise.
 
-    Rejects removed regions and stale epochs unless `audience` allows them.
+    It rejects a region that was removed. It also rejects an outdated `epoch`, which means that the region was forcibly
+    failed over and does not know it yet. The request's `audience` can allow either case.
     """
     if region.state is RegionState.REMOVED and audience < Audience.REMOVED:
         raise PermissionDenied(

@@ -25,7 +25,10 @@ CHANGE_SECONDS = 20.0
 
 
 class ConfigGossip:
-    """A `Worker` on the control leader that regularly exchanges the federation config with other regions."""
+    """A `Worker` that regularly exchanges the federation config with other regions.
+
+    It runs on the leader of the control Raft group.
+    """
 
     name = "federation.herald"
     idle_seconds = GREET_SECONDS

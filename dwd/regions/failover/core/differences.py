@@ -38,7 +38,10 @@ IsShared = Callable[[str], bool]
 def compare(
     direction: Direction, source: Inventory, target: Inventory, is_shared: IsShared, *, is_stale: bool = False
 ) -> Iterator[Finding]:
-    """Yields a finding for each configuration that the target lacks. Skips sections that either region omitted."""
+    """Yields a finding for each way in which the target's configuration does not match the source's.
+
+    Skips the configuration sections that either region omitted.
+    """
     yield from _compare_keys(direction, source, target, is_stale=is_stale)
     yield from _compare_oversized(direction, source, target)
     for section in sorted(source.sections.keys() & target.sections.keys() - {DEFAULTS}):
@@ -149,7 +152,10 @@ def _compare_notifications(
 def _compare_backups(
     direction: Direction, wanted: Mapping[str, str], present: Mapping[str, str], is_shared: IsShared
 ) -> Iterator[Finding]:
-    """Yields missing backups. Entries are named BUCKET/PREFIX, and an empty name means the whole cluster."""
+    """Yields a finding if the source backs up data that the target does not.
+
+    The keys of `wanted` and `present` are BUCKET/PREFIX, or an empty string for the whole cluster.
+    """
     covered = tuple(present)
     uncovered = [
         scope.removesuffix("/") or "the cluster"

@@ -134,8 +134,9 @@ class Matrix:
     def should_take_over(self, region: Region) -> bool:
         """Returns whether an automatic failover of `region` is due, with the local region as its target.
 
-        Release 1.1 ranks the targets differently, so the preferred target may never act if it runs that release. As a
-        fallback, the region that 1.1 would choose also takes over, but only after twice the delay.
+        Release 1.1 ranks the targets differently. If the preferred target runs that release, it may not consider itself
+        the target, and never act. As a fallback, the region that 1.1 would choose also takes over, but only after twice
+        the usual delay.
         """
         own, seconds = self.federation.own, self.federation.charter.auto_failover_seconds
         if self.choose_failover_target(region) == own:
@@ -143,7 +144,7 @@ class Matrix:
         return self.choose_failover_target(region, by_votes=False) == own and self.is_lost(region, 2 * seconds)
 
     def _explain_waiting(self, region: Region) -> list[str]:
-        """Explains why a fenced region stays closed, or why a lost region has not been failed over."""
+        """Explains why a forcibly failed-over (fenced) region stays closed, or why a lost one is not failed over."""
         report = self.reports.get(region.number)
         if region.state is RegionState.FENCED and report is not None:
             return [

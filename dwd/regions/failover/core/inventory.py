@@ -15,7 +15,10 @@ from dwd.regions.accounts.messages import KeyStates
 SETTINGS, DEFAULTS, NOTIFICATIONS, BACKED_UP = "settings", "defaults", "notifications", "backups"
 CHANNELS = "alert_channels"
 SECTIONS_BYTES_MAX = 320 * KIB
-"""The size limit for an inventory's sections. The whole inventory, with its named keys, must fit in one record."""
+"""The size limit for `Inventory.sections`.
+
+A whole inventory, including the states of its named encryption keys, must fit in one stored metadata record.
+"""
 
 
 @frozen

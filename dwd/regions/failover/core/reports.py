@@ -18,7 +18,7 @@ FRESH_MS = 30_000
 
 @frozen
 class Arrears:
-    """The replication backlog from one region to another. `parked` counts dead letters."""
+    """The replication backlog from one region to another. `parked` counts dead letters (rejected changes)."""
 
     operations: int = 0
     bytes: int = 0

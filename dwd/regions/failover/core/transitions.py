@@ -81,10 +81,10 @@ def cancel(charter: FederationConfig, record: Failover) -> FederationConfig:
 
 
 def fence(charter: FederationConfig, record: Failover, *, opening: bool = False) -> FederationConfig:
-    """Fences the source region by incrementing its epoch, and sends its clients to the target. Raises Conflict.
+    """Fences the source region: closes it to writes, increments its epoch, and sends its clients to the target.
 
-    If `opening` is true, a target that is closed or still being seeded is opened. Once the last open region is lost, no
-    other transition can open a region.
+    If `opening` is true, a target that is closed or still receiving its initial data is opened too. This is the way to
+    recover when the last open region is lost. Raises Conflict.
     """
     if find_failover(charter, record.name) is not None:
         return charter
@@ -156,9 +156,10 @@ def record_data_loss(charter: FederationConfig, name: str, risk: Risk) -> Federa
 
 
 def readmit(charter: FederationConfig, proven: Region, now_unix_ms: int) -> FederationConfig:
-    """Reopens a fenced region as a secondary, if the region's epoch still equals `proven.epoch`.
+    """Reopens a fenced region, without moving its clients back.
 
-    Replication must have caught up in both directions during that epoch.
+    The caller must have verified that replication has caught up in both directions. `proven` is the region as it was
+    during that check. Nothing changes if the region's epoch shows that it was fenced again since then.
     """
     region = charter.region_by_number(proven.number)
     if (region.state, region.epoch) != (RegionState.FENCED, proven.epoch):
@@ -171,7 +172,7 @@ def readmit(charter: FederationConfig, proven: Region, now_unix_ms: int) -> Fede
 
 
 def mark_seeded(charter: FederationConfig, number: int) -> FederationConfig:
-    """Marks a new region as fully seeded, so that clients can be sent to it."""
+    """Records that a new region has its initial copy of the data, so that clients can be sent to it."""
     return _update_regions(charter, replace(charter.region_by_number(number), seeding=False))
 
 
