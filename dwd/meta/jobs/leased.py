@@ -270,7 +270,7 @@ class LeasedJob:
 
 @contextmanager
 def _detect_lease_loss(job: LeasedJob) -> Iterator[None]:
-    """Converts a fencing refusal to LeaseLost, and marks the lease as lost."""
+    """Converts the Conflict for an outdated fencing token to LeaseLost, and marks the lease as lost."""
     try:
         yield
     except Conflict as error:

@@ -19,7 +19,7 @@ A = TypeVar("A")
 
 
 class JobView(Protocol):
-    """This node's copy of the control group, which may be a moment old."""
+    """This node's copy of the control group, the Raft group for cluster-wide state. It may lag slightly."""
 
     def live_jobs(self) -> tuple[JobRow, ...]: ...
 

@@ -40,7 +40,7 @@ HOLD_SECONDS = 5.0
 """How long a new runner waits for shards to start refusing the previous runner's commands."""
 ADMISSION_SECONDS = 2.0
 DECLINED_SECONDS = (TURNS_MAX + 2) * TURN_SECONDS
-"""The extra delay before a node requests a job that it declined earlier. Every other node gets its turn first."""
+"""The extra delay before a node requests a job that it declined earlier. It lets every other node try first."""
 LOCAL_FAULTS = frozenset({"meta.control_stale", "node.cannot_load"})
 
 _ENDED = metrics.counter(
@@ -84,7 +84,7 @@ _log = structlog.get_logger("dwd.jobs")
 
 
 class JobRunner:
-    """A worker that starts one task per job. It owns `tasks`, which must close before the metadata layer."""
+    """A worker that starts one task per job. Its `tasks` must be closed before the metadata layer shuts down."""
 
     name = "jobs.runner"
     idle_seconds = 1.0
@@ -302,7 +302,7 @@ class JobRunner:
         await self._finish_job(job, final_state, failure)
 
     async def _decline_if_unfit(self, job: LeasedJob) -> bool:
-        """Returns whether this node declines the job. It does so only once, so a job that no node can run fails."""
+        """Returns whether this node declines the job. It declines only once, so that some node finally runs the job."""
         if self.is_unfit is None or job.id in self._declined:
             return False
         with contextlib.suppress(DwError):  # the step meets that error too

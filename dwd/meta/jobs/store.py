@@ -71,7 +71,7 @@ class JobStore:
         """Starts a job, and returns its ID and whether it was already active. Raises Conflict job.plan_changed.
 
         `agreed` is the hash of the plan that the user saw, or empty to accept any plan. A job that starts another job
-        passes its own `fence`.
+        passes its own fencing token as `fence`.
         """
         began, arguments = self._clock.monotonic(), self._encode_arguments(kind, arguments)
         plan, current_hash = await self.plan(kind, arguments, force=force)
@@ -112,7 +112,7 @@ class JobStore:
         return await self._meta.read(ListJobs(over=over, kind=kind, before=before, limit=limit), deadline=deadline)
 
     def live(self) -> tuple[JobRow, ...]:
-        """Returns the unfinished jobs from this node's copy of the control group."""
+        """Returns the unfinished jobs from this node's copy of the control Raft group."""
         return self._meta.view.live_jobs()
 
     async def ask(self, job: JobId, wish: JobWish, *, deadline: float) -> JobRow:

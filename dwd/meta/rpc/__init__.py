@@ -1,1 +1,1 @@
-"""Carries proposals and queries between nodes, over one stream per peer."""
+"""Carries Raft proposals and metadata queries between nodes, over one gRPC stream per peer."""

@@ -1,4 +1,7 @@
-"""Queries and transfers leaderships, over gRPC for other nodes and directly for this one."""
+"""Asks which Raft groups a node leads, and transfers their leadership.
+
+It calls other nodes over gRPC, and this node directly.
+"""
 
 from __future__ import annotations
 

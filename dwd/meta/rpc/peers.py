@@ -1,6 +1,7 @@
-"""Sends proposals and queries to other nodes, over one stream per peer.
+"""Sends Raft proposals and metadata queries to other nodes, over one stream per peer.
 
-Invariant: a proposal that was sent but not answered raises OutcomeUnknown. One that was never sent raises Unavailable.
+Invariant: a proposal that was sent but not answered raises OutcomeUnknown. A proposal that was never sent raises
+Unavailable.
 """
 
 from __future__ import annotations
@@ -166,14 +167,17 @@ def _log_task_failure(name: str, error: BaseException) -> None:
 
 
 class Silence:
-    """Distinguishes an unresponsive peer from a slow one, so that a paused leader is abandoned within a second.
+    """Distinguishes an unresponsive peer from a slow one, so that callers stop waiting for a hung leader after a
+    second.
 
-    A group is silent on a peer if its oldest request has waited `SILENT_SECONDS` without any reply for that group. A
-    slow peer still sends some replies. A silent group's requests are failed, and only one at a time is sent until a
-    reply arrives. The rest are refused unsent, so that callers try another node immediately.
+    A Raft group is silent on a peer if its oldest request has waited `SILENT_SECONDS` without any reply for that group.
+    A slow peer still sends some replies.
 
-    Hazard: the peer may have executed a failed request. A proposal's outcome is then unknown, and its session prevents
-    a retry from applying twice.
+    A silent group's pending requests are failed. Until a reply arrives, only one request at a time is sent. The others
+    are refused without being sent, so that callers try another node immediately.
+
+    Hazard: the peer may have executed a request that was failed here, so a proposal's outcome is unknown. Retrying is
+    still safe: the state machine detects duplicates by the proposal's client session, and applies it only once.
 
     Each peer has one instance. Times are monotonic seconds.
     """

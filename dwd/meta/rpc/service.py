@@ -1,4 +1,4 @@
-"""Serves the proposals and queries that other nodes send with `GrpcPeers`."""
+"""Serves the Raft proposals and metadata queries that other nodes send with `GrpcPeers`."""
 
 from __future__ import annotations
 
@@ -117,7 +117,10 @@ class MetaService(meta_pb2_grpc.MetaServicer):
 
 
 class _Requests:
-    """Handles the requests of a metadata stream, and supplies the reply sizes and errors that `Rules` defines."""
+    """Handles the requests of a metadata stream.
+
+    It also implements the `Rules` protocol, which gives the stream its reply sizes and error replies.
+    """
 
     def __init__(self, local: LocalGroups, clock: Clock) -> None:
         self._local = local

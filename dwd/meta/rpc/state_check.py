@@ -1,4 +1,4 @@
-"""Calls the state checker of other nodes over gRPC."""
+"""Calls the `StateChecker` of other nodes over gRPC, to find and quarantine Raft replicas whose state has diverged."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Moves a group's WAL into its database file, and keeps the WAL within a size limit.
+"""Copies the SQLite WAL of a Raft group into its database file, and keeps the WAL within a size limit.
 
 Invariant: after an I/O error, no further checkpoint runs, not even when the database closes. A failed sync may have
 lost pages that SQLite considers copied. Another checkpoint would skip those pages, sync successfully, and then remove

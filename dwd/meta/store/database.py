@@ -1,7 +1,8 @@
-"""Opens and validates the groups' SQLite databases, and converts SQLite errors to DwError.
+"""Opens and validates the SQLite databases of Raft groups, and converts SQLite errors to DwError.
 
 Databases use WAL mode with synchronous=NORMAL, so a commit needs no fsync. After a power loss the file is consistent as
-of some commit, and the Raft log has the rest. Only `dwd.meta.store.checkpoints` runs checkpoints.
+of some commit, and the later commits are replayed from the Raft log. Only `dwd.meta.store.checkpoints` runs
+checkpoints.
 """
 
 from __future__ import annotations
@@ -305,7 +306,7 @@ def read_applied_index(path: Path, vfs: str) -> int:
 
 
 def read_version(connection: apsw.Connection) -> int:
-    """Returns the group's active version."""
+    """Returns the group's active version: the version of the schema and commands that all its replicas use."""
     return _read_integer(connection, "SELECT version FROM position")
 
 

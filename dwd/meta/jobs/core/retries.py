@@ -32,9 +32,10 @@ _OUTAGE_CODES = (
 """The prefixes of error codes that count as outages: a whole service is unavailable, or another job holds a lock."""
 _TRANSITION_KINDS = ("shard.", "upgrade.", "authority.", "failover.", "region.fail", "region.fence", "region.drain")
 PAUSED_KINDS = frozenset({"class.dispose"})
-"""Job kinds that pause instead of failing.
+"""Job kinds that pause instead of failing when their retry time is used up.
 
-If a disposal job failed, a new job could not issue a certificate for the objects already deleted.
+A disposal job deletes objects and then issues a certificate of their deletion. If it failed, a new job could not
+certify the objects that were already deleted.
 """
 _SPENT = re.compile(r"(.*); retrying for (\d{1,9}) min")
 _MESSAGE_CHARACTERS_MAX = TEXT_CHARACTERS_MAX - 200
@@ -90,8 +91,8 @@ class RetryTime:
     def blocker_during_attempt(self, position: Position, now: float) -> str:
         """Returns the `blocker` text to store in the job's row while a retry is running.
 
-        The text contains the time spent retrying, which would otherwise be lost. Returns "" if the job has recovered,
-        or has been retrying for less than a minute.
+        That text is the only stored record of the time spent retrying, so a progress report must not clear it. Returns
+        "" if the job has recovered, or has been retrying for less than a minute.
         """
         has_recovered = self._has_progressed(position) or now - self._failed_at > 2 * self._attempt_seconds_max
         return "" if has_recovered or self.seconds < 60 else self.blocker

@@ -1,8 +1,8 @@
 """Spreads jobs over nodes. Every node computes the same ranking of nodes for each job.
 
 The first node requests the job's lease immediately, the second after one turn (TURN_SECONDS), and so on. Nodes
-therefore rarely compete, and need no coordinator. The control group still decides who gets the lease. The ranking only
-avoids refused requests and balances the load.
+therefore rarely compete, and need no coordinator. The control Raft group still decides who gets the lease. The ranking
+only avoids refused requests and balances the load.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ TURNS_MAX = 8
 
 
 def can_lease(row: JobRow, node: NodeId, now_ms: int, up: Collection[NodeId]) -> bool:
-    """Returns whether the node would be granted the lease, according to the local replica."""
+    """Returns whether the node would be granted the job's lease, judging by this node's copy of the job's row."""
     free = row.runner in {0, node} or row.lease_until < now_ms or row.runner not in up
     return row.state in LEASABLE and free
 
