@@ -182,7 +182,7 @@ class Background:
             )
 
     def start(self, addresses: NodeAddresses) -> None:
-        """Starts all workers. Those that need metadata wait for it, and those for leaders idle on other nodes."""
+        """Starts all workers. Most first wait for the cluster topology. Leader-only workers idle on followers."""
         self.network.whereabouts.set_own_address(addresses.grpc)
         self._start_local_workers()
         self.storage.host.purges.shards = MetaBlockOwner(self.metadata.client, self.catalogue)
@@ -207,9 +207,9 @@ class Background:
         _ = self.tasks.spawn(self.workers.quiet.run(), name="quiet")
 
     def _start(self, *workers: Worker | None, pace: float = PACE_DEFAULT, wakes_on: Iterable[Part] = ()) -> None:
-        """Starts workers, and wakes them whenever a part of the control state listed in `wakes_on` changes.
+        """Starts workers, and wakes them whenever a part of the cluster-wide state listed in `wakes_on` changes.
 
-        `PACE_FULL` is for workers that mostly wait for other nodes, and whose delay puts a group at risk.
+        `PACE_FULL` is for workers that mostly wait for other nodes, and whose delay puts a Raft group at risk.
         """
         for worker in filter(None, workers):
             self.workers.add(worker, pace=pace)
@@ -375,7 +375,7 @@ class Background:
 
 
 def build_discovery_worker(node_context: NodeContext, network: Network, host: Host) -> Finder:
-    """Builds the worker that discovers other nodes while this one has no contact with the control group's leader."""
+    """Builds the worker that discovers other nodes while this one cannot reach the control Raft group's leader."""
     seeds = map(str, node_context.settings.cluster.seeds)
     return Finder(network.whereabouts, network.telling, seeds=seeds, has_leader=partial(has_leader_contact, host))
 

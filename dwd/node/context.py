@@ -46,11 +46,11 @@ class NodeContext(ProcessContext):
 
     files: Files
     vfs: str
-    """The SQLite VFS of all databases, empty for the system's."""
+    """The name of the SQLite VFS of all databases. It is empty for SQLite's default VFS."""
     claim: DataClaim
     starts: StartTokens
     epochs: Epochs
-    """The recovery epoch of the data directory."""
+    """The data directory's recovery epoch, which counts the cluster's recoveries from a loss of quorum."""
     data_is_old: bool
     """True if the data directory is an older copy of the one that this node last used."""
     domain: Domain
@@ -65,8 +65,10 @@ class NodeContext(ProcessContext):
 
 
 def load_context(settings: Settings, ports: Ports, on_fatal: Callable[[BaseException], None]) -> NodeContext:
-    """Loads this node's identity and locks its data. Raises NotFound (not a node yet), Conflict (already running), and
-    the errors of an invalid identity or data directory.
+    """Loads this node's identity and locks its data directory.
+
+    Raises NotFound if this machine is not a node yet, and Conflict if the node is already running. An invalid identity
+    or data directory raises other DwErrors.
     """
     disk, clock = ports.disk, ports.clock
     rng, files, paths = SystemRng(), disk.files, paths_of(settings)

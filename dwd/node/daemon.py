@@ -56,7 +56,8 @@ SET_UP_CHECK = "setup"
 SetUp = Callable[[AdminContext], Awaitable[None]]
 """A setup callback that runs once the node is serving.
 
-The probes `started` and `ready` fail until it returns. An error from it stops the node.
+The health probes `started` and `ready` fail until the callback returns. If the callback raises an error, the node
+stops.
 """
 
 
@@ -195,7 +196,10 @@ class Daemon:
 
 
 def _require_current_metadata(context: NodeContext, storage: Storage) -> None:
-    """Checks that the metadata is not outdated. Waits for slow disks only if data_dir is known to be an old copy."""
+    """Checks that the metadata in the data directory is not outdated.
+
+    The check waits for slow disks only if the directory is already known to be an old copy.
+    """
     lacks_disks = any(slot.device is None for slot in storage.devices.slots)
     require_not_behind(
         context.settings,

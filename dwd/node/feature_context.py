@@ -1,4 +1,4 @@
-"""Collects the parts of a node that the admin API and the features work with."""
+"""Collects the parts of a node that the admin API and the features (plugins) work with."""
 
 from __future__ import annotations
 

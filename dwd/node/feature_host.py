@@ -1,4 +1,4 @@
-"""Runs the features on a node. A job kind or a worker is loaded when it first has something to do."""
+"""Runs the features (plugins) on a node. A job kind or a worker is loaded when it first has something to do."""
 
 from __future__ import annotations
 
@@ -20,11 +20,14 @@ from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import UNTIL_CHANGE, Progress, Worker, read_quiet_seconds
 
 UNUSED_SECONDS = 30.0
-"""How often a worker that is not loaded checks whether it is needed. Control group changes also trigger a check."""
+"""How often a worker that is not loaded checks whether it is needed.
+
+Changes in the control Raft group, which holds the cluster-wide state, also trigger a check.
+"""
 
 
 def preload_features(features: Iterable[Feature]) -> None:
-    """Imports each feature's `start` function. A standby daemon calls this before it waits to take over."""
+    """Imports each feature's `start` function, so that a daemon that waits to replace the running one starts fast."""
     for feature in features:
         if feature.start:
             lazy.load_now(feature.start)
@@ -106,7 +109,7 @@ class LazyWorker:
 
 
 class LazyJobKind:
-    """Implements `JobKind` and `Queued`, by delegating to the real kind."""
+    """A proxy that builds the real job kind when it is needed, and delegates `JobKind` and `Queued` calls to it."""
 
     def __init__(self, spec: JobSpec, context: FeatureContext) -> None:
         self.name = spec.name

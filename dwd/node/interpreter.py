@@ -1,4 +1,4 @@
-"""Sets up a node's process: the daemon, a gateway worker or a device process."""
+"""Sets up one of a node's processes: the daemon, a gateway worker (which serves S3) or a device process."""
 
 from __future__ import annotations
 
@@ -28,7 +28,10 @@ objects created at startup.
 
 @frozen
 class ProcessOptions:
-    """The settings that every process needs. `json_logs` is None to decide by the terminal."""
+    """The settings that every process needs.
+
+    If `json_logs` is None, the log format depends on whether the output is a terminal.
+    """
 
     node: str
     log_level: str

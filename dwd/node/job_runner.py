@@ -27,7 +27,7 @@ async def open_job_runner(context: NodeContext, meta: MetaClient) -> AsyncIterat
 
 
 def is_finalizing(meta: MetaClient) -> bool:
-    """Returns whether any node runs the job that finalises an upgrade."""
+    """Returns whether any node is running the job that finalizes an upgrade."""
     return any(row.kind == "upgrade.finalize" and row.state is JobState.RUNNING for row in meta.view.live_jobs())
 
 

@@ -40,7 +40,6 @@ from dwd.runtime.config.sections import Repair
 
 
 def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
-    """Builds all built-in job kinds."""
     meta, clock, topology, regions = context.meta, context.clock, context.topology, context.regions
     store, failover, survey = (
         context.get(ErasureBlockStore),

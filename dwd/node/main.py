@@ -51,9 +51,9 @@ def run_daemon(
     former: Sequence[FormerName] = (),
     set_up: SetUp | None = None,
 ) -> int:
-    """Runs a node until it is told to stop. `ports` replaces the real system interfaces, if given.
+    """Runs a node until it is told to stop. If `ports` is given, it replaces the real disks, clock and network.
 
-    Returns 0 after an orderly stop, 1 when the node had to stop by itself. Raises DwError when it could not start.
+    Returns 0 after an orderly stop, or 1 after a fatal error. Raises DwError if the node cannot start.
     """
     pin_package()
     _log_descriptors(settings, prepare_process(build_process_options(settings)))

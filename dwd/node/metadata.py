@@ -42,11 +42,14 @@ from dwd.runtime.serial import ThreadLanes
 from dwd.runtime.tasks import Tasks
 
 MACHINE_THREADS = 8
-"""The number of threads that the state machines of all groups share."""
+"""The number of threads that the state machines of all Raft groups share."""
 SNAPSHOT_THREADS = 4
 """The number of threads that send and receive snapshots. They start on first use."""
 RELAY_VERSION = 15
-"""The group version that enables Raft relays. A group reaches it only once every node supports relays."""
+"""The state machine version that enables Raft relays, which are members that forward the log to learners.
+
+A Raft group reaches this version only once every node supports relays.
+"""
 SUSPECT_SECONDS = 2.0
 
 
@@ -138,7 +141,11 @@ async def open_audit_log(
     peers: Peers,
     checker: StateChecker,
 ) -> AsyncIterator[AuditContext]:
-    """Opens the audit log. Event sources must stop before it closes, so their last events are sent or spooled."""
+    """Opens the audit log.
+
+    Stop everything that records events before this context exits. Their last events are then sent, or saved on the
+    local disk.
+    """
     node, clock, remote = node_context.identity.node_id, node_context.clock, GrpcStateCheck(network.channels)
 
     async def report_suspect(holder: NodeId, why: str) -> None:
@@ -168,7 +175,7 @@ def _report_poor_links(network: Network, host: Host) -> None:
 async def _prepare_machines(
     node_context: NodeContext, databases: Databases
 ) -> tuple[ThreadLanes, ThreadLanes, AsyncExitStack]:
-    """Starts the shard processes.
+    """Starts the child processes that run the state machines of metadata shards, if any are configured.
 
     Returns the thread pools for state machines and for snapshots, and an exit stack that stops everything.
     """

@@ -21,7 +21,7 @@ from dwd.runtime.workers import WorkerRunner
 async def start_disk_monitor(context: NodeContext, tasks: Tasks) -> DiskMonitor:
     """Starts to monitor the metadata disk. Raises DwError.
 
-    Call it before any write: on a full disk, it frees the space that the start needs.
+    Call it before any write. If the disk is full, it frees reserved space so that the node can start.
     """
     disk = DiskMonitor(partial(context.files.free_bytes, context.paths.data), OsFiles(), context.paths.ballast)
     await disk.refresh(starting=True)
@@ -32,7 +32,11 @@ async def start_disk_monitor(context: NodeContext, tasks: Tasks) -> DiskMonitor:
 def start_disk_workers(
     disk: DiskMonitor, context: NodeContext, log: RaftLog, metadata: Metadata, workers: WorkerRunner
 ) -> Callable[[], None]:
-    """Starts the disk's workers and forwards each free-space measurement. Returns a function that unsubscribes."""
+    """Starts the workers that report the disk's free space and vacuum the databases.
+
+    It also passes each free-space measurement to the Raft log, the databases and the Raft host. Returns a function that
+    stops passing them.
+    """
     host, databases = metadata.host, metadata.databases
     report = DiskReportWorker(context.identity.node_id, disk, metadata.client, host, context.clock)
     vacuum = VacuumWorker(disk, host, databases)

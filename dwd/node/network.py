@@ -136,21 +136,22 @@ class Network:
         await require_no_duplicate(self.telling, node_id, (address for address in addresses if address))
 
     async def require_compatible_peers(self, node_context: NodeContext) -> None:
-        """Raises VersionRefused when a running node is more than one series older than this one."""
+        """Raises VersionRefused if a running node is more than one release series older than this node."""
         peers = self.membership.get_committed_addresses().keys() - {self.whereabouts.node}
         marker = read_marker(node_context.files, node_context.paths.data_marker)
         await require_compatible_peers(self.channels, peers, marker.version)
 
     def learn_addresses(self, node_context: NodeContext, addresses: Mapping[NodeId, str]) -> None:
-        """Stores the node addresses supplied by a peer that is sending a replica to this node.
+        """Stores the node addresses supplied by a peer that is sending a Raft group's replica to this node.
 
-        The control group may come from a node that joined after this one, whose address is otherwise unknown.
+        Addresses normally come from the control group, the Raft group for cluster-wide state. But this node may get its
+        replica of that group from a node that joined later, whose address it does not know yet.
         """
         if self.membership.add_addresses(addresses):
             save_peers(node_context.files, node_context.paths, self.membership.get_committed_addresses())
 
     def sync_with_control(self, node_context: NodeContext, view: ControlView, freshness: Freshness) -> None:
-        """Keeps addresses, members and operators in sync with the control group.
+        """Keeps addresses, members and operators in sync with the control Raft group.
 
         Removed nodes and revoked operators are disconnected. Operators' requests are admitted only while `freshness`
         considers the local replica current.

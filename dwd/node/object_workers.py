@@ -62,7 +62,11 @@ def make_notification_workers(context: NodeContext, meta: MetaClient, tasks: Tas
 
 
 def webhooks(view: ControlView, keyring: Keyring) -> Callable[[str], Webhook | None]:
-    """Returns a function that looks up a webhook among the remotes, by REMOTE or REMOTE/PATH."""
+    """Returns a function that looks up a webhook by name.
+
+    The name is that of a remote (an external endpoint registered with the cluster), optionally followed by a slash and
+    a URL path.
+    """
     ring = keyring.for_purpose(PURPOSE)
 
     def find_webhook(name: str) -> Webhook | None:

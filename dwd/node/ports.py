@@ -1,7 +1,7 @@
-"""The node's external dependencies, which an embedding program can replace.
+"""Defines the node's external dependencies, which an embedding program can replace.
 
-The defaults are the real ones. `dwd.testing.daemon` substitutes full disks, skewed clocks and network partitions
-without the node's knowledge.
+The defaults use the real disks, clock and network. `dwd.testing.daemon` replaces them to simulate full disks, skewed
+clocks and network partitions.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ It takes this node's ID and the directory of real addresses, and yields the dire
 
 @frozen
 class Disk:
-    """How a node reaches its disks. `vfs` names the SQLite VFS of all databases, and is empty for the system's.
+    """How a node reaches its disks. `vfs` names the SQLite VFS of all databases, and is empty for SQLite's default.
 
     `holder` references the object that registered the VFS, because the VFS is unregistered when that object is freed.
     """
@@ -50,16 +50,17 @@ async def dial_directly(_own: NodeId, directory: Directory) -> AsyncIterator[Dir
 class Ports:
     """The replaceable dependencies of a node.
 
-    `ways` is entered before the first dial, and exited after the last channel is closed.
+    `ways` returns a context manager. It is entered before the first connection to a peer, and exited after the last
+    gRPC channel is closed.
     """
 
     disk: Disk = field(default_factory=lambda: Disk(files=OsFiles()))
     clock: Clock = field(default_factory=SystemClock)
     ways: Ways = dial_directly
     detour: Detour | None = None
-    """Redirects bulk connections, as `ways` does for gRPC."""
+    """Redirects the TCP connections that carry bulk data between nodes, as `ways` does for gRPC."""
     fragments: Callable[[Clock], LocalFragments] = LocalFragments
-    """Creates the service for the fragments on this node's own devices."""
+    """Creates the service that reads and writes erasure-coded fragments on this node's own devices."""
     device_module: tuple[str, ...] = ("dwd.node.device_processes",)
     """The module that runs the process of a device, and its first arguments."""
     alert_rules: RuleSource = field(default_factory=RuleSource)

@@ -1,7 +1,8 @@
 """Sets up a node's links to other regions, and the workers and handlers that use them.
 
 A federation is a set of clusters, called regions, that replicate to each other. Nothing here runs until this cluster
-joins one. The workers start when the control group gets its first federation configuration.
+joins one. The workers start when the first federation configuration reaches the control Raft group, which holds the
+cluster-wide state.
 """
 
 from __future__ import annotations
@@ -226,7 +227,8 @@ class NodeRegions:
     def start(self, jobs: JobStore | None = None) -> None:
         """Starts the workers once this cluster is in a federation.
 
-        One worker deletes the local copy of each bucket that this region has left. It starts only if `jobs` is given.
+        If `jobs` is given, it also starts the worker that deletes the local copies of buckets that moved to other
+        regions.
         """
         self._run_once_when(lambda _: True, self._start_workers)
         if jobs is not None:

@@ -1,4 +1,4 @@
-"""Builds the components that measure and balance the shards."""
+"""Builds the components that measure the load of the metadata shards and balance them."""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ from dwd.runtime.processes import die_with_parent
 def stand_by() -> None:
     """Waits for the supervisor's signal to start, and exits if the supervisor is gone.
 
-    A daemon that outlived its supervisor would keep the next one from starting.
+    It must exit in that case, because a daemon that outlived its supervisor would keep the next daemon from starting.
     """
     die_with_parent()
     os.write(0, b"\n")

@@ -20,14 +20,18 @@ from dwd.raft.host.host_view import HostView
 from dwd.runtime import changes
 
 LEADER_SILENCE_SECONDS = 3.0
-"""How long the control group's leader may be silent before this node counts as out of contact.
+"""How long the control Raft group's leader may be silent before this node counts as out of contact.
 
-After that, the leader may have moved, or may not know this node's address.
+After that, another node may have become the leader, or the leader may not know this node's address.
 """
 
 
 class SteadyState:
-    """Detects the steady state. Also calls `changes.notify` at every election in a group that it has checked."""
+    """Detects the steady state.
+
+    It also watches the Raft groups that it has checked. After an election in one, it calls `changes.notify` to wake the
+    sleeping workers.
+    """
 
     def __init__(self, host: HostView, view: ControlView, directories: Sequence[DeviceDir]) -> None:
         self._host, self._view, self._directories = host, view, directories

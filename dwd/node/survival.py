@@ -42,7 +42,7 @@ def build_survival_context(
 ) -> SurvivalContext:
     """Builds the components for fault tolerance and maintenance.
 
-    Also makes this node's replicas avoid leadership while the node is failed over.
+    It also makes this node's Raft replicas avoid leadership while a failover has moved client traffic off the node.
     """
     meta, clock = metadata.client, node_context.clock
     state = ListenerState(node_context.identity.node_id, meta.view.topology_or_none)

@@ -1,4 +1,7 @@
-"""Gives the block store its view of the cluster, from the local control state. Each layout is decoded once."""
+"""Gives the block store its view of the cluster's devices and layouts (the tables that map blocks to devices).
+
+The data comes from this node's replica of the control Raft group. Each layout is decoded only once.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,7 @@ from dwd.meta.view import ControlView
 
 
 class ControlTopology:
-    """Implements `dwd.blocks.placement.topology.Topology`. Its cache is rebuilt when the control state changes."""
+    """Implements `dwd.blocks.placement.topology.Topology`. Its cache is rebuilt when the cluster's topology changes."""
 
     def __init__(self, node: NodeId, view: ControlView) -> None:
         self._node = node
@@ -36,7 +39,7 @@ class ControlTopology:
         return self._devices
 
     def layout(self) -> Layout:
-        """Returns the current layout. Raises Unavailable blocks.no_layout."""
+        """Returns the current layout. Raises Unavailable if the cluster has no layout yet."""
         self._refresh()
         if self._newest is None:
             raise Unavailable(

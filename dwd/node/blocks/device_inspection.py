@@ -33,13 +33,17 @@ class Inspection:
     mount: Path
     inner_path: str
     is_newest: bool
-    """Whether the directory holds the token that this node last wrote to it. An old copy holds an older token."""
+    """Whether the directory holds the random token that this node last wrote to it.
+
+    An old copy of the directory holds an older token.
+    """
     file_system_id: int = 0
 
     def require_empty_disk(self, known: KnownDevice, *, may_be_absent: bool) -> None:
-        """Checks that this directory, which has no marker, looks like an empty replacement for the disk `known`.
+        """Checks that this directory, which has no device marker file, looks like an empty replacement for `known`.
 
-        Raises StorageFailed if it is unmounted or has files, or if it is missing and `may_be_absent` is not set.
+        Raises StorageFailed if the disk is unmounted or the directory has files. A missing directory also raises,
+        unless `may_be_absent` is set.
         """
         device = "a device" if known.device is None else f"device {hex_id(known.device)}"
         if known.mount not in {_ROOT, self.mount}:

@@ -1,8 +1,8 @@
 """Decides which of this node's disks rejoin the cluster, and which missing devices are replaced.
 
 Invariant: a missing device is replaced only in two cases. Either an operator has retired it, or all its data can be
-rebuilt from devices that have just responded. It is not enough that the control group lists those devices as healthy.
-Their nodes may also have started without their disks, and not reported that yet.
+rebuilt from devices that have just responded. It is not enough that the control Raft group lists those devices as
+healthy. Their nodes may also have started without their disks, and not reported that yet.
 """
 
 from __future__ import annotations
@@ -38,7 +38,10 @@ An original whose node is merely down is not replaced.
 
 
 class DeviceMembership:
-    """The worker "node.disks". `can_rebuild` returns whether the given devices' data can be rebuilt elsewhere."""
+    """The worker that readmits disks that return, and allows empty replacement disks to be formatted.
+
+    The callback `can_rebuild` returns whether the given devices' data can be rebuilt from other devices.
+    """
 
     name = "node.disks"
     idle_seconds = 2.0
@@ -79,7 +82,7 @@ class DeviceMembership:
         return 0.0 if any(entry.displaced for entry in self._opener.known.entries.values()) else UNTIL_CHANGE
 
     async def work(self) -> Progress:
-        """Checks every device directory, and then raises the first error."""
+        """Checks every device directory. If any checks fail, raises the first error after all have run."""
         allowed, errors = list[DeviceDir](), list[DwError]()
         for slot in self._opener.slots:
             try:

@@ -17,9 +17,9 @@ from dwd.runtime.worker import Progress
 FIRST_DEVICE_SECONDS = 30.0
 """How long startup waits for the first device to open."""
 NEXT_DEVICE_SECONDS = 3.0
-"""How long a start waits for each further device once one is open. The rest open in the background."""
+"""How long startup waits for each further device once one is open. The rest open in the background."""
 RETRY_STEPS_MAX = 6
-"""The most polls between attempts to open a failing device. Each attempt starts a process."""
+"""The most polls between attempts to open a failing device. Attempts back off because each may start a process."""
 HUNG_SECONDS = 60.0
 """How long a device check may hang before the cluster counts the device as failed and can rebuild its data."""
 
@@ -27,8 +27,9 @@ _log = structlog.get_logger("dwd.node")
 
 
 class DeviceMonitor:
-    """The worker "node.devices". It checks each device's marker and file system, and rebuilds a damaged index. Each
-    directory has a task of its own, so a hung disk blocks nothing else.
+    """The worker that checks each device's marker file and file system, and rebuilds a damaged fragment index.
+
+    Each directory has a task of its own, so a hung disk blocks nothing else.
     """
 
     name = "node.devices"

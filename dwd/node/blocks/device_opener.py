@@ -34,7 +34,7 @@ from dwd.runtime.config.sections import Device as DeviceSettings
 from dwd.runtime.files import Files
 
 SURVEY_SECONDS = 2.0
-"""How long a start waits to see all markers before it opens any device."""
+"""How long startup waits to read the marker files of all directories before it opens any device."""
 OPENING = "it is still being opened: its disk is slow or not responding"
 REMOVE_COPY = "remove the clone, and erase it only after `dwctl cluster verify` passes"
 LOST_FRAGMENTS = "it lost fragments while it was offline"
@@ -160,9 +160,9 @@ class DeviceOpener:
                 slot.content = Content.UNKNOWN
 
     async def renew_token(self, slot: DeviceDir) -> None:
-        """Writes a new start token (`dwd.node.data_dir.starts`), which marks the directory as its device's newest copy.
+        """Writes a new random token to the directory, to tell it apart from older copies of the same device.
 
-        If the disk is too full to write the token, the device serves without it.
+        If the disk is too full to write the token, the device serves without it. See `dwd.node.data_dir.starts`.
         """
         slot.has_old_token = False
         with suppress(NoSpace):

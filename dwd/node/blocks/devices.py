@@ -30,7 +30,10 @@ class KnownDevice:
     displaced: tuple[DeviceId, ...] = ()
     """The devices that the directory held earlier, until they are found elsewhere or marked as lost."""
     excluded: bool = False
-    """Whether the disk is kept out of the cluster, as a clone of another node's device or as retired and not needed."""
+    """Whether the disk is kept out of the cluster.
+
+    That happens if it is a clone of another node's device, or if it is retired and its data is not needed.
+    """
 
 
 class Content(Enum):
@@ -77,9 +80,9 @@ class DeviceDir:
     may_format: bool = False
     """Allows the next attempt at opening to format the directory, if it is still empty."""
     has_old_token: bool = False
-    """Whether the directory is due for a new start token, which marks it as the newest copy of its device.
+    """Whether a new random token must be written to the directory, to mark it as the newest copy of its device.
 
-    This is set only after the cluster has been told that fragments may be missing.
+    An old token shows that fragments may be missing. So it is replaced only after the cluster has been told of that.
     """
     rejected: str = ""
     """Why the cluster does not use the device that is open here."""
@@ -97,8 +100,9 @@ class DeviceSet:
     def __init__(self, slots: list[DeviceDir], starts: StartTokens | None = None) -> None:
         """Creates the set.
 
-        If `starts` is given, `clear_suspicion` writes the directory's new start token itself, and may block. The daemon
-        omits `starts`, and its device monitor writes the token.
+        After `clear_suspicion`, the directory needs a new token (see `DeviceDir.has_old_token`). If `starts` is given,
+        `clear_suspicion` writes the token itself, and may block. The daemon omits `starts`, and its device monitor
+        writes the token.
         """
         self.slots = slots
         self._starts = starts

@@ -1,4 +1,6 @@
-"""Records what each device directory held. The record is in the identity directory, away from the disks.
+"""Records which device each device directory last held.
+
+The record is a file in the node's identity directory, so it does not depend on the devices' disks:
 
 devices.json: {path: {"device": hex ID, "mount": path, "inner_path": path, "displaced": [hex ID], "excluded": bool}}
 """

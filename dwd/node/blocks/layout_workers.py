@@ -10,7 +10,7 @@ ever names an unknown layout:
 1. The next layout has been active for a while, so writes that used the old layout have finished or failed.
 2. Every shard is fenced: it rejects new references to the old layout.
 3. Every shard then confirms that no block references the layout, including blocks that await garbage collection.
-4. The control group marks the layout as retired. Devices then reject writes that use it (`dwd.blocks.devices.fence`).
+4. The control Raft group marks the layout retired. Devices then reject writes that use it (`dwd.blocks.devices.fence`).
 """
 
 from __future__ import annotations
@@ -38,7 +38,10 @@ from dwd.runtime.worker import UNTIL_CHANGE, Progress
 IDLE_SECONDS = 2.0
 PROPOSE_SECONDS = 5.0
 SETTLE_TIMES_MAX = 10
-"""The longest delay of a new layout while the devices keep changing, as a multiple of the settling time."""
+"""The longest delay of a new layout while the devices keep changing, as a multiple of `settle_seconds`.
+
+Normally, a new layout is created once the set of devices has been unchanged for `settle_seconds`.
+"""
 ASK_SECONDS = 5.0
 
 _log = structlog.get_logger("dwd.blocks")
@@ -46,7 +49,7 @@ _Members = tuple[LayoutDevice, ...]
 
 
 class LayoutWorker:
-    """The worker that keeps the layout equal to the set of member devices that accept data."""
+    """The worker that keeps the layout's devices equal to the cluster's devices that accept data."""
 
     name = "blocks.layout"
 
@@ -56,11 +59,11 @@ class LayoutWorker:
         self._clock = clock
         self._settle_seconds = settle_seconds
         self._seen: tuple[_Members, float, float] | None = None
-        """The members that await a layout, the time of their last change, and the time of the first change."""
+        """The devices that await a layout, the time of their last change, and the time of the first change."""
 
     @property
     def idle_seconds(self) -> float:
-        """The polling interval, which is shorter while a change is settling."""
+        """The polling interval, which is shorter while a change of devices awaits its new layout."""
         return IDLE_SECONDS if self._seen is None else min(IDLE_SECONDS, max(0.1, self._settle_seconds / 2))
 
     @property
@@ -172,7 +175,7 @@ class RetireWorker:
         return Progress.BUSY
 
     def _find_retirable_bound(self) -> LayoutEpoch | None:
-        """Returns the newest epoch whose predecessors are all old enough to retire."""
+        """Returns the newest layout epoch (version number) whose predecessors are all old enough to retire."""
         rows = [row for row in self._meta.view.topology().layouts if not row.retired]
         now, epoch = self._clock.unix_ms(), None
         for successor in rows[1:]:

@@ -24,7 +24,7 @@ class MetaBlockOwner:
         self._catalogue = catalogue
 
     async def rows(self, blocks: Sequence[tuple[BlockId, Owner]], *, deadline: float) -> Mapping[BlockId, StoredBlock]:
-        """Reads the blocks' rows from the shards that now own their keys.
+        """Reads the blocks' metadata from the shards that now own their objects' keys.
 
         Raises if a shard does not respond, or if the local copy of the shard map may be stale.
         """

@@ -12,9 +12,9 @@ from dwd.node.network import Network
 from dwd.objects.context import Context
 
 NEARLY_FULL_RESERVES = 1.5
-"""The free space at which a device counts as nearly full, as a multiple of its reserve.
+"""The free space at which a device counts as nearly full, as a multiple of the space that it keeps in reserve.
 
-Reads then stop protecting blocks from deletion. This happens before the device starts to refuse writes.
+Pins then stop protecting blocks from deletion. This happens before the device starts to refuse writes.
 """
 
 

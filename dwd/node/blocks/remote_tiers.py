@@ -1,4 +1,4 @@
-"""Connects this node to remote S3 servers, for transfers and for remote tiers."""
+"""Connects this node to external S3 servers (remotes), which are used for transfers and as storage tiers."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from dwd.objects.transfer.remotes import Remotes
 
 @asynccontextmanager
 async def open_remotes(process: ProcessContext, meta: MetaClient) -> AsyncIterator[Remotes]:
-    """Yields the remotes, and closes their connections on exit."""
+    """Yields the clients of the external S3 servers, and closes their connections on exit."""
     remotes = Remotes(meta=meta, ring=process.keyring, clock=process.clock, rng=process.rng)
     try:
         yield remotes

@@ -1,4 +1,4 @@
-"""Builds the workers that delete the fragments and bundles that are no longer needed."""
+"""Builds the workers that free the space of unneeded fragments and bundles (blocks that small objects share)."""
 
 from __future__ import annotations
 

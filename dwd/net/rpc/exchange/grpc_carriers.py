@@ -1,8 +1,9 @@
-"""Adapts gRPC streams to `Carrier`: outgoing bidirectional calls, outgoing one-way calls and incoming calls.
+"""Adapts gRPC streams to `Carrier`, the interface for reading and writing whole messages.
 
-The gRPC method's serializers determine the message type. Without serializers, messages are bytes.
-
-Hazard: gRPC raises CancelledError whether this task or the peer canceled. Only `Task.cancelling` tells which.
+There are adapters for outgoing bidirectional calls, outgoing one-way calls and incoming calls. The gRPC method's
+serializers determine the message type. Without serializers, messages are bytes.
+Hazard: gRPC raises CancelledError both when this task is canceled and when the peer cancels the call. Only
+`Task.cancelling` tells the two cases apart.
 """
 
 from __future__ import annotations

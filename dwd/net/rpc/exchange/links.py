@@ -1,4 +1,4 @@
-"""Keeps one stream to each peer. It opens on demand, and reopens after it breaks or the peer moves."""
+"""Keeps RPC streams to other nodes. A stream opens on demand, and reopens after it breaks or the address changes."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ LOOK_SECONDS = 0.25
 SILENT_LOOKS = 3
 """The number of polls without a response after which a node with pending requests is reported as unresponsive.
 
-These polls span half a second.
+The streams are polled every LOOK_SECONDS, so these polls span half a second.
 """
 FIRST_LOOKS = 9
 """Replaces SILENT_LOOKS for the first stream to a node, which gives that stream two seconds to open.
@@ -44,7 +44,8 @@ class Links(Generic[AskerT]):
     def to(self, node: NodeId, number: int = 0) -> AskerT:
         """Returns an open stream to the node. Raises NotFound for an unknown node.
 
-        If the peer moved or the certificate was replaced, a new stream opens. The old one ends after its last response.
+        If the node's address or this node's certificate changed, a new stream opens. The old one ends after its last
+        response.
         """
         if self._poll_timer is None:
             self._poll_timer = asyncio.get_running_loop().call_later(LOOK_SECONDS, self._report_unresponsive)

@@ -1,7 +1,7 @@
 """Sends one-way messages to a peer, in order and at most once, over a stream that is reopened when it breaks.
 
-Invariants: queued messages leave in order, once or not at all; those queued while the stream is down are dropped,
-because the caller sends them again.
+Invariants: queued messages of one priority are sent in order, once or not at all. If the stream breaks or cannot be
+opened, the queued messages are dropped. The caller is responsible for sending them again.
 """
 
 from __future__ import annotations
@@ -39,11 +39,14 @@ class SenderLimits:
 
 
 class OneWaySender(Generic[P, Message]):
-    """The sender to one peer. It belongs to one event loop.
+    """The sender to one peer. It belongs to one event loop. Its constructor takes these callbacks:
 
-    `connect` opens a carrier, `join` builds a message from queued items, and `moved` returns whether the peer's route
-    has changed. `broken` is called whenever the stream breaks or cannot be opened, with the reason and the number of
-    items dropped. `pause` returns the seconds for which items are batched after a message.
+    * `connect` opens a stream.
+    * `join` builds a message from queued items.
+    * `moved` returns whether the route to the peer has changed.
+    * `broken` is called whenever the stream breaks or cannot be opened. It gets the reason and the number of items
+      dropped.
+    * `pause` returns the seconds to wait after each message, so that items accumulate into a batch.
     """
 
     def __init__(
@@ -104,8 +107,9 @@ class OneWaySender(Generic[P, Message]):
             failures += 1
 
     async def _send_until_ended(self, carrier: Opened[Message], tasks: Tasks) -> bool:
-        """Sends until the stream ends, and returns whether it ended because the route changed. In that case all sent
-        items have arrived, and the queued ones go to the next stream.
+        """Sends until the stream ends, and returns whether it ended because the route changed.
+
+        After a route change, the items that are still queued go to the next stream.
         """
         watch = StallWatch(self._limits.stall_seconds, lambda reason: self._abort_carrier(carrier, reason))
         reading = tasks.spawn(self._wait_for_end(carrier), name="read")

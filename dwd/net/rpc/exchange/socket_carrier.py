@@ -1,9 +1,10 @@
-"""Implements `Carrier` on a TCP or Unix socket.
+"""Sends and receives whole messages on a TCP or Unix socket, as the `Carrier` interface requires.
 
     frame      [length u32][message of that length], big-endian
     the end    [0xFFFFFFFF]: a connection that closes without it is broken
 
-A large message is received straight into a buffer of its own. Readers may keep views of every message.
+A large message is received straight into a buffer of its own. A message's buffer is never reused, so readers may keep
+memoryviews of it.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from dwd.runtime.buffers import allocate_write_once
 from dwd.runtime.files import Buffer
 
 INTAKE_BYTES = 80 * KIB
-"""The size of the shared receive buffer for small frames. It fits one page of a fragment with its headers."""
+"""The size of the receive buffer for small frames. It fits one page of an erasure-coded fragment, with headers."""
 UNSENT_BYTES_MAX = 512 * KIB
 """The size of the send buffer at which writes start to wait."""
 UNREAD_BYTES_MAX = 256 * KIB

@@ -1,6 +1,7 @@
-"""Answers the link probes of other nodes, and relays their connections to a third node.
+"""Answers the connectivity probes of other nodes, and relays their connections to a third node.
 
-Invariant: an intermediary connects only to the gRPC listener of a member, and only directly.
+Invariant: when this node relays, it connects only to the gRPC listener of a cluster member, and never through another
+relay.
 """
 
 from __future__ import annotations

@@ -1,5 +1,7 @@
 """Chooses the network route to each node. It sends no probes while all nodes respond.
 
+A route is either direct or a detour. A detour goes through a third node (a relay), or uses small packets.
+
 An unresponsive node is probed on a new connection. The probe spans many packets in both directions, because a small
 ping can cross a link that loses all other traffic. If the probe stalls, other routes are probed in parallel. The route
 changes only if another route works while the current one still fails. A slow or newly started node therefore keeps its
@@ -61,7 +63,8 @@ RETURN_SECONDS, RETURN_TESTS = 2.0, 3
 POOR_PEERS, POOR_SECONDS = 3, 10.0
 """The thresholds at which a node concludes that its own network links are at fault.
 
-It does so if, within POOR_SECONDS, a detour beat the current route to POOR_PEERS peers, or to most of its peers.
+It counts the peers for which a detour was faster than the current route within the last POOR_SECONDS. The links are at
+fault if that count reaches POOR_PEERS, or a majority of the peers.
 """
 
 _log = structlog.get_logger("dwd.rpc")
@@ -135,14 +138,18 @@ class Routes:
         return {node: peer.route for node, peer in self._peers.items() if peer.route != DIRECT}
 
     def has_poor_links(self) -> bool:
-        """Returns whether this node's own links are probably faulty, because detours were recently faster to many
-        peers.
+        """Returns whether this node's own links are probably faulty.
+
+        That is assumed if detours to many peers were recently faster than the current routes.
         """
         since, others = self._clock.monotonic() - POOR_SECONDS, sum(node != self._own for node in self._members())
         return sum(peer.poor_at >= since for peer in self._peers.values()) >= min(POOR_PEERS, others // 2 + 1)
 
     def watch(self, changed: Callable[[], None]) -> Callable[[], None]:
-        """Calls `changed` whenever a route changes or is found poor. Returns a function that unsubscribes."""
+        """Calls `changed` whenever a route changes or proves slower than a detour.
+
+        Returns a function that unsubscribes.
+        """
         self._watchers.append(changed)
         return lambda: self._watchers.remove(changed)
 
@@ -311,7 +318,8 @@ class Routes:
     async def _is_working_detour(self, node: NodeId, route: Route) -> bool:
         """Returns whether the route is a detour whose open connection works.
 
-        Under load all handshakes may time out, which alone must not send traffic back to the broken link.
+        Under load, the handshakes of all new connections may time out. That alone must not send traffic back to the
+        broken direct link.
         """
         return route != DIRECT and await self._still_answers(node, ChannelKind.URGENT, TEST_SECONDS)
 

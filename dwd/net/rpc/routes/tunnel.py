@@ -28,15 +28,15 @@ READ_BYTES = 256 * KIB
 SMALL_SEGMENT_BYTES = 1_200
 """The TCP segment size for small-packet routes. With headers it fits 1,280 bytes, the minimum MTU of IPv6."""
 CONNECTIONS_MAX = 256
-"""The maximum number of connections per tunnel. The daemon and each gateway worker use two."""
+"""The maximum number of connections per tunnel. The daemon and each of its gateway worker processes use two."""
 _CREDENTIALS = struct.Struct("iII")
-"""struct ucred: process, user, group."""
+"""Linux's `struct ucred`: the process, user and group IDs of a Unix socket's peer."""
 
 _log = structlog.get_logger("dwd.rpc")
 
 
 class Pipe(Protocol):
-    """One end of a connection. Both calls raise OSError or DwError once it has broken."""
+    """One end of a connection. `read` and `write` raise OSError or DwError once the connection has broken."""
 
     async def read(self) -> bytes:
         """Returns the next bytes, or b"" at the end of the stream."""
@@ -189,5 +189,8 @@ async def _connect(address: str, *, small_packets: bool) -> socket.socket:
 
 
 def _make_closer(connection: socket.socket) -> Callable[[object], None]:
-    """Returns a done callback that closes the socket. A task canceled before it starts runs no `finally`."""
+    """Returns a callback that closes the socket when a task is done.
+
+    A `finally` block would not be enough, because it does not run if the task is canceled before it starts.
+    """
     return lambda _: connection.close()

@@ -2,7 +2,8 @@
 
     batch     entries { [length u32][correlation u64][entry of that length] }, big-endian
 
-Entries are opaque here. They are passed in pieces, which a socket sends without a copy if they are large.
+This module does not interpret the entries. Each entry is passed as a list of buffers (pieces), so that a socket can
+send large buffers without copying them.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ _ENTRY = struct.Struct(">IQ")
 ENTRY_HEAD_BYTES = _ENTRY.size
 
 SCATTERED_BYTES_MIN = 128 * KIB
-"""The mean entry size from which pieces are sent separately, because joining them would cost more."""
+"""Above this mean entry size, a message's buffers are sent separately, because joining them would cost more."""
 
 Pieces = Sequence[Buffer]
 

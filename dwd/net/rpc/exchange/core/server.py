@@ -101,7 +101,7 @@ class ServerCore(Generic[R, A]):
 
     @property
     def finished(self) -> bool:
-        """Whether the stream may end: the peer asks nothing more and every answer was sent."""
+        """Whether the stream has ended, or may end because no more requests follow and every response was sent."""
         if self._state is State.OPEN:
             return False
         return self._state is State.ENDED or not (self._open or self._answers or self._sending is not None)
