@@ -1,4 +1,5 @@
-"""Raft consensus: a pure core (`core/`), and a host that runs many groups over one shared log.
+"""Implements Raft consensus: the algorithm without I/O (`core/`), and a host that runs all of a node's groups.
 
-Proposals and reads enter at `host.host.Host`. Messages from other nodes enter at `rpc.service`.
+The groups of a node share one log on disk. Proposals and reads enter at `host.host.Host`. Messages from other nodes
+enter at `rpc.service`.
 """

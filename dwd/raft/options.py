@@ -1,4 +1,4 @@
-"""The Raft host's tunable options and their defaults."""
+"""Defines the tunable options of the Raft host, which runs all Raft groups of a node."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from dwd.raft.core.options import NodeOptions
 
 @frozen
 class HostOptions:
-    """A host's settings. Names give the units. Ticks drive every group's elections and heartbeats."""
+    """The settings of a Raft host. Election and heartbeat times are counted in ticks of `tick_ms` each."""
 
     tick_ms: int = 100
     election_ticks: int = 10
@@ -23,18 +23,21 @@ class HostOptions:
     """Whether leaders send to the fastest majority first, and to other voters later (`dwd.raft.core.thrift`)."""
     relay_above: int = 50
     relay_fan_out: int = 16
-    """How many learners each relay forwards the log to, in groups above `relay_above` (`dwd.raft.core.relay`)."""
+    """How many learners each relay serves. A relay is a member that forwards the log on behalf of the leader.
+
+    Relays are used only in groups that are larger than `relay_above` (`dwd.raft.core.relay`).
+    """
     relay_version: int = 0
     """The first state machine version at which all members support relays."""
     hibernate_seconds: float = 15.0
-    """A group hibernates after being idle this long. 0 disables hibernation."""
+    """How long a group must be idle before it hibernates (stops its heartbeats). 0 disables hibernation."""
     always_awake: frozenset[GroupId] = frozenset({CONTROL_GROUP})
     """Groups that never hibernate."""
     proposals_max: int = 4_096
     """The limit on pending proposals per group. Further callers get Busy."""
     reads_max: int = 16_384
     inbox_max: int = 16_384
-    """The limit on Raft messages that wait for the loop. Further ones are dropped, which Raft tolerates."""
+    """The limit on received Raft messages that await processing. Further ones are dropped, which Raft tolerates."""
     propose_batch_max: int = 1_024
     writes_in_flight: int = 2
     """The limit on concurrent log writes. Further work is batched into the next write."""
@@ -73,8 +76,8 @@ class HostOptions:
     def node_options(self, group: GroupId) -> NodeOptions:
         """Returns the options of a group's Raft core.
 
-        The option `thrifty` never delays appends in the control group, because every node reads its own replica of that
-        group.
+        The `thrifty` option never delays appends in the control group, which is the Raft group for cluster-wide state.
+        Every node reads that state from its own replica, so no replica should lag.
         """
         return NodeOptions(
             tick_ms=self.tick_ms,

@@ -1,4 +1,7 @@
-"""The protocols that the Raft host requires of a group's state machine and of the log. The tests have fakes."""
+"""Defines the protocols through which the Raft host uses a group's state machine and the node's log.
+
+The host is the component that runs all Raft groups of a node. Tests use fake implementations of both protocols.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,7 @@ class StateHash:
 
 @frozen
 class Scan:
-    """The progress of recomputing a state machine's hash from its rows."""
+    """The progress of recomputing a state machine's hash from the rows of its database."""
 
     finished: bool
     rows: int
@@ -33,16 +36,20 @@ class Scan:
 
 
 class StateMachine(Protocol):
-    """One group's replicated state: a SQLite database that knows its own position.
+    """One group's replicated state: a SQLite database that records which log entry it applied last.
 
-    All methods block; the host calls them from one worker thread per group, never two at once, except `position` and
-    `copy_snapshot` (any thread). `apply` must be deterministic: entry, database and active version decide everything.
+    All methods block. The host calls them from one worker thread per group, never two at once. The exceptions are
+    `position`, `copy_snapshot` and the methods marked as thread-safe, which any thread may call.
 
-    Hazard: user programs implement this, so it never gains a method or a parameter (docs/compatibility.md).
+    `apply` must be deterministic. Its outcome may depend only on the entry, the database, and the command version that
+    `version` returns.
+
+    Hazard: programs outside dwd implement this protocol, and a new method or parameter would break them. It therefore
+    never gains one (docs/compatibility.md).
     """
 
     def position(self) -> SnapshotMeta:
-        """Returns the index, term, stamp and configuration as of the last completed `apply`."""
+        """Returns the log index, term, timestamp and configuration as of the last completed `apply`."""
         ...
 
     def apply(self, entries: Sequence[Entry]) -> Sequence[object]:
@@ -91,7 +98,10 @@ class StateMachine(Protocol):
         ...
 
     def version(self) -> int:
-        """Returns the active version of the group's commands, or 0 without a state. It is thread-safe."""
+        """Returns the version of the command set that the group currently uses. It is thread-safe.
+
+        Returns 0 if the replica has no state.
+        """
         ...
 
     def quarantined(self) -> str | None:
@@ -125,10 +135,11 @@ class CostlyEntries(Protocol):
 
 @frozen
 class LogWrite:
-    """One group's part of a durable write.
+    """One group's part of a durable write to the node's shared log.
 
-    `reset` first empties the log at a snapshot's position. `tail_confirmed` clears Doubt.TAIL, which otherwise survives
-    restarts and resets. `witness` on a replica's first write marks it permanently as a witness.
+    `reset` first empties the group's log, which then continues after that snapshot position. `tail_confirmed` clears
+    Doubt.TAIL, which otherwise survives restarts and resets. `witness` on a replica's first write marks it permanently
+    as a witness: a voter that keeps the log but has no state machine.
     """
 
     group: GroupId
@@ -232,7 +243,7 @@ class CommandBatch(bytes):
 
 @frozen
 class Applied:
-    """A proposal that is committed and applied here."""
+    """The outcome of a proposal that has been committed, and applied on this node."""
 
     index: LogIndex
     term: Term

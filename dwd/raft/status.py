@@ -1,4 +1,7 @@
-"""The group status that a host reports to operators and reconcilers."""
+"""Defines the status that a node reports for each of its Raft groups.
+
+Operators read it, and so does the code that adds and removes the members of groups.
+"""
 
 from __future__ import annotations
 
@@ -52,7 +55,7 @@ class MemberStatus:
     sending: SnapshotProgress | None = None
     """A snapshot that this replica is sending to the member."""
     relayed: bool = False
-    """Whether a relay replicates to this member. Only the leader knows."""
+    """Whether this member gets the log from another member (a relay), not from the leader. Only the leader knows."""
 
 
 @frozen
@@ -76,14 +79,17 @@ class GroupStatus:
     """All members, except that a learner in a relay tree lists only the voters and itself."""
     snapshot: SnapshotProgress | None
     tail_doubt: bool
-    """Whether the log lost its tail. If so, the replica acknowledges nothing until a leader confirms its log."""
+    """Whether recovery truncated a damaged write at the end of the log.
+
+    If so, the replica acknowledges nothing until a leader confirms its log.
+    """
     failed: DwError | None
     hindered: str | None = None
     """Why the log or state machine currently cannot be written, such as a full disk."""
     quarantined: str | None = None
     """Why the local state is not trusted. The replica votes, but neither leads nor serves until it gets a snapshot."""
     state_hash: StateHash | None = None
-    """The hash at the newest applied checkpoint."""
+    """The newest hash that the state machine has recorded of its own contents."""
     alarm: str | None = None
     """A fault detected on this node that the cluster cannot repair without an operator."""
     last_term: Term = ZERO_TERM
@@ -92,4 +98,4 @@ class GroupStatus:
     hibernating: bool = False
     """The group is idle and sends no heartbeats (`dwd.raft.host.hibernation`)."""
     version: int = 0
-    """The active version of the group's commands; 0 on a witness, or when not known."""
+    """The version of the command set that the group currently uses. It is 0 on a witness, or if unknown."""

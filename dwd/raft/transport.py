@@ -39,7 +39,10 @@ class Absent:
 
 @frozen
 class Nap:
-    """A leader's request to hibernate. The leader is idle, and has applied its whole log up to `index`."""
+    """A leader's request to hibernate the group, which stops the group's heartbeats.
+
+    The leader is idle, and has applied its whole log, which ends at `index`.
+    """
 
     source: ReplicaId
     target: ReplicaId
@@ -59,7 +62,7 @@ class NapReply:
 
 
 class Activity(IntEnum):
-    """Whether a node needs Raft ticks. An idle cluster stops ticking (`dwd.raft.host.quiet`)."""
+    """Whether a node needs the timer ticks that drive Raft. An idle cluster stops them (`dwd.raft.host.quiet`)."""
 
     ACTIVE = 0
     IDLE = 1
@@ -88,7 +91,7 @@ class Beat:
 
 @frozen
 class Pace:
-    """Reports the p99 latency of the sender's durable log writes. Its group is `NODES`."""
+    """Reports the p99 latency of the sender's durable log writes. It is sent with the group ID `NODES`."""
 
     sync_us: int
     source: ReplicaId = NO_REPLICA
@@ -103,10 +106,11 @@ Parcel = Message | Absent | Nap | NapReply | Beat | Pace
 
 @frozen
 class SnapshotRequest:
-    """Requests part of an offered snapshot.
+    """Requests part of a snapshot from the node that offered it. A snapshot is a copy of the group's database.
 
-    With `token` 0, the sender makes a copy or reuses one at `index_min` or later. A token from a header selects that
-    exact copy. NotFound then means that it is gone, and the receiver must start over.
+    With `token` 0, that node makes a new copy, or reuses one at log index `index_min` or later. A token from a
+    `SnapshotHeader` selects that exact copy. NotFound then means that the copy is gone, and the download must start
+    over.
 
     A `ranged` request asks for the pages in [offset, offset + length) that differ from `page_hashes`. Length 0 asks
     only for the header. Other requests, as sent by older releases, ask for everything from `offset` onward.
@@ -170,11 +174,14 @@ class TransportHandler(Protocol):
         ...
 
     async def prepare_replica(self, group: GroupId, replica: ReplicaId, *, witness: bool) -> None:
-        """Runs `Host.create_replica` for a leader's reconciler."""
+        """Runs `Host.create_replica` for a leader that is about to add this node to its group."""
         ...
 
     async def drop_replica(self, group: GroupId, replica: ReplicaId) -> None:
-        """Drops a removed member's replica for a leader's reconciler, only if the local replica has that ID."""
+        """Deletes this node's replica for a leader that has removed it from the group.
+
+        Does nothing unless the local replica has the ID `replica`.
+        """
         ...
 
 

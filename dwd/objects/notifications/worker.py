@@ -75,7 +75,7 @@ class NotifyWorker:
     def idle_seconds(self) -> float:
         """The polling interval, which is long while there are no notification rules and no queued events.
 
-        New rules are still noticed promptly, because a change to the cluster-wide metadata wakes the worker.
+        A change to the cluster-wide metadata, such as a new rule, wakes the worker early.
         """
         return LOOK_SECONDS if self._rules[1] or self._queues else REST_SECONDS
 

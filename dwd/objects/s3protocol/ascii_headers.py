@@ -1,8 +1,8 @@
 """Converts response headers to ASCII without changing what they mean to browsers and caches.
 
-Hazard: browsers do not decode a standard header whose whole value is an RFC 2047 encoded word. They would then display
-an attachment as a page.
-
+Hazard: RFC 2047 encoded words suit only user metadata, because browsers do not decode them as the whole value of a
+standard header. With an encoded Content-Disposition, a browser would display an attachment as a page. Standard headers
+are therefore percent-encoded instead.
 Source: RFC 6266 (Content-Disposition); RFC 8187 (`filename*`).
 """
 

@@ -26,7 +26,10 @@ def http_date(unix_seconds: int) -> str:
 
 
 def parse_http_date(text: str) -> int | None:
-    """Returns Unix seconds, or None if invalid. A condition with an invalid date is ignored (RFC 9110, 13.1.3)."""
+    """Parses an HTTP date into Unix seconds. Returns None if it is invalid.
+
+    No error is raised, because a conditional header with an invalid date must be ignored (RFC 9110, 13.1.3).
+    """
     try:
         parsed = parsedate_to_datetime(text)
         if parsed.tzinfo is None:

@@ -14,7 +14,10 @@ from email.base64mime import header_encode
 from email.quoprimime import header_decode
 
 _WORD_BYTES = 45
-"""The bytes per encoded word. They take 60 base64 characters and 12 delimiters, within RFC 2047's limit of 75."""
+"""The bytes of text per encoded word.
+
+They take 60 base64 characters, plus 12 characters of delimiters. RFC 2047 allows 75 characters per word.
+"""
 _WORD = re.compile(r"=\?(utf-8|us-ascii)\?([bq])\?([!->@-~]*)\?=", re.IGNORECASE)
 
 
@@ -35,7 +38,7 @@ def encode_header_text(text: str) -> str:
 
 
 def decode_header_text(value: str) -> str:
-    """Decodes the output of `encode_header_text`. A value that does not consist only of encoded words is unchanged."""
+    """Decodes a header value that consists only of encoded words. Returns any other value unchanged."""
     if not value.startswith("=?"):
         return value
     parts = []

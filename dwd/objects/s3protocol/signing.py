@@ -71,8 +71,9 @@ def compute_signature(key: bytes, text: str) -> str:
 
 @lru_cache(maxsize=1_024)
 def _prepare_hmac(key: bytes) -> tuple[hashlib._Hash, hashlib._Hash]:
-    """Returns an HMAC's keyed inner and outer hash states. Caching pays, because OpenSSL's setup costs more than the
-    hashing.
+    """Returns the inner and outer hash states of an HMAC, after they have absorbed the key.
+
+    The result is cached, because OpenSSL takes longer to set up an HMAC than to hash the text.
 
     Source: RFC 2104 sections 2 and 4.
     """

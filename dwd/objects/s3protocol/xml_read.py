@@ -48,7 +48,10 @@ _DECLARED = re.compile(
     rb"""(iso[-_]?8859[-_]\d\d?|latin-?1|(?:windows-|cp)125\d|koi8-[ru]|shift_jis|euc-(?:jp|kr)|gb(?:k|2312|18030)|big5)""",
     re.IGNORECASE,
 )
-"""Matches a declared encoding. Only character sets are listed, because some other Python codecs take quadratic time."""
+"""Matches the encoding in an XML declaration.
+
+It accepts only a fixed list of character sets, because some other Python codecs take quadratic time to decode.
+"""
 
 ROOT_ALIASES = {
     "BucketLifecycleConfiguration": "LifecycleConfiguration",
@@ -71,7 +74,7 @@ _TOKENS = {
     *("TargetBucket", "Tier", "Topic", "VersionId"),
 }
 TYPED = frozenset(_BOOLEANS | _INTEGERS | _TOKENS)
-"""Elements whose surrounding whitespace is ignored. It is significant in keys, prefixes, tags and rule ids."""
+"""The elements whose surrounding whitespace is ignored. Other elements, such as keys and tags, keep theirs."""
 
 
 @dataclass(slots=True)

@@ -3,8 +3,9 @@
 Documents are joined from strings instead of built as a tree, because a listing has thousands of small elements. All
 text must pass through `escape`.
 
-Hazard: S3 keys may hold control characters, which XML 1.0 forbids even as character references. Like AWS, dwd sends the
-reference anyway. Clients that list such keys ask for encoding-type=url.
+Hazard: S3 keys may hold control characters, which XML 1.0 forbids even as character references such as `&#x1;`. Like
+AWS, dwd sends such a reference anyway, so the document is not valid XML 1.0. A client avoids this by listing with
+encoding-type=url.
 """
 
 from __future__ import annotations
@@ -15,9 +16,9 @@ from collections.abc import Iterable
 from dwd.base.work import Work
 
 CHARACTERS_A_PIECE = 48 * 1_024
-"""The characters written between yields to the event loop.
+"""The number of characters written between yields to the event loop.
 
-This is about 250 typical rows or eight fully escaped rows, which take 1 to 2 ms.
+This is about 250 typical listing entries, or eight in which every character is escaped. They take 1 to 2 ms.
 """
 DECLARATION = '<?xml version="1.0" encoding="UTF-8"?>\n'
 NAMESPACE = "http://s3.amazonaws.com/doc/2006-03-01/"
@@ -49,7 +50,7 @@ def document(root: str, *content: str, namespace: bool = True) -> bytes:
 
 
 def collect_rows(made: Iterable[str]) -> Work[list[str]]:
-    """Collects the rows into a list, yielding to the event loop periodically."""
+    """Collects XML fragments, such as listing entries, into a list. Yields to the event loop periodically."""
     collected, size = [], 0
     for row in made:
         collected.append(row)

@@ -1,1 +1,4 @@
-"""Storage classes whose blocks are stored on a remote S3 server. Blocks enter at `remote_tiers.RemoteTiers`."""
+"""Implements storage classes whose data blocks are stored on a remote S3 server.
+
+The entry point is `remote_tiers.RemoteTiers`.
+"""

@@ -1,10 +1,11 @@
-"""Deletes orphaned blocks from remote tiers.
+"""Deletes orphaned blocks from remote tiers, which are the locations on other S3 servers where dwd stores blocks.
 
 A block is orphaned if a node died after uploading it but before recording it in the metadata.
 
-Once a day, the leader of the control group lists each tier, and asks the shards which blocks they reference. An
-unreferenced block is checked again after ORPHAN_GRACE_SECONDS, and deleted if it is still unreferenced. No write can
-start to use it later, because shards refuse to record a new block that is so old (dwd.meta.core.shard.blocks).
+Once a day, the leader of the control Raft group lists each tier, and asks the metadata shards which blocks they
+reference. An unreferenced block is checked again after ORPHAN_GRACE_SECONDS, and deleted if it is still unreferenced.
+No write can start to use it later, because shards refuse to record a new block that is so old
+(dwd.meta.core.shard.blocks).
 
 Each node keeps its own scan position. A node that loses the leadership continues from there when it leads again.
 """
@@ -47,7 +48,7 @@ _log = structlog.get_logger("dwd.transfer")
 
 @frozen
 class _Suspects:
-    """Blocks that may be orphans. `shard_ms` is the latest shard clock reading when they were found unreferenced."""
+    """Blocks that no shard referenced at the first check. `shard_ms` is the highest shard clock reading then."""
 
     names: tuple[str, ...]
     shard_ms: int

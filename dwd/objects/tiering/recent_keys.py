@@ -1,6 +1,7 @@
-"""Caches the wrapped encryption keys of buckets whose blocks were recently read from a remote tier.
+"""Caches the encryption keys of buckets whose blocks were recently read from a remote S3 server (a remote tier).
 
-Deleting a bucket also deletes its keys. With the cached keys, a download that is already running can still finish.
+Each key is cached in wrapped (encrypted) form, as part of its bucket's metadata row. Deleting a bucket also deletes its
+keys. With the cached keys, a download that is already running can still finish.
 """
 
 from __future__ import annotations

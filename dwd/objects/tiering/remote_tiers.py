@@ -1,9 +1,11 @@
-"""Stores blocks in remote tiers, which are locations on registered S3 servers.
+"""Stores data blocks in remote tiers. A remote tier is a bucket and key prefix on a registered S3 server.
 
-Each block is one object named PREFIX/CLUSTER/BLOCK. It is always encrypted, as a series of separately authenticated
-records (`dwd.objects.core.records`). A range read therefore decrypts only the records that it covers, tampering is
-detected, and the remote learns only lengths. The encryption key is derived from the bucket's key and the block id. A
-block gets a new id each time it is stored, so no key is used twice.
+Each block is one object, named `<tier prefix>/<cluster id>/<block id>`. It is always encrypted, as a series of
+separately authenticated records (`dwd.objects.core.records`). A range read therefore decrypts only the records that it
+covers, tampering is detected, and the server learns only lengths. The encryption key is derived from the key of the
+block's dwd bucket and the block id. A block gets a new id each time it is stored, so no key is used twice.
+
+A block's metadata refers to its tier by a name, which this module calls the scheme.
 """
 
 from __future__ import annotations
@@ -40,9 +42,9 @@ from dwd.runtime.files import Buffer
 from dwd.runtime.silence import limit_inactivity
 
 CALL_SECONDS_MAX = 20.0
-"""The timeout for a tier call to start moving data.
+"""The time within which a call to a tier must start to transfer data.
 
-It is short enough that clients get an error before they time out, and that queued work can proceed.
+It is short, so that S3 clients get an error before their own timeout, and queued work does not wait long.
 """
 SILENCE_SECONDS_MAX = 60.0
 """Once data is flowing, a call fails only after this long without progress."""

@@ -1,4 +1,7 @@
-"""Parses and opens the two buckets of a transfer: one in this cluster and one on a remote."""
+"""Parses the arguments of a job that copies between two buckets, and opens those buckets.
+
+One bucket is in this cluster. The other is on a remote, which is a registered S3 server.
+"""
 
 from __future__ import annotations
 
@@ -29,9 +32,9 @@ NAMES = frozenset({"remote", "there", "prefix", "here", "rate"})
 
 @frozen
 class BucketPair:
-    """The two buckets of a transfer: `there` is remote, and `here` is local.
+    """The two buckets of a transfer: the bucket `there` on the server `remote`, and the local bucket `here`.
 
-    `rate` is in bytes per second, or 0 for no limit.
+    `rate` is the bandwidth limit in bytes per second, or 0 for no limit.
     """
 
     remote: str
@@ -95,7 +98,7 @@ class BucketOpener:
         return PrefixView(whole, root) if root else whole
 
     async def open_versions(self, between: BucketPair) -> tuple[HttpVersions, OwnVersions]:
-        """Returns the source and the target of an import of versions."""
+        """Opens the remote source and the local target of an import that copies all object versions."""
         if self._context is None:
             raise InvariantViolation("versions cannot be imported without the context of objects")
         remote = HttpVersions(await self._remotes.bucket(between.remote, between.there))

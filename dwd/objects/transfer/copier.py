@@ -73,8 +73,9 @@ class MeteredBody:
 class Copier:
     """Copies objects between two buckets. The callback `passing` receives each chunk's size, and may throttle.
 
-    With `version`, both buckets are views of one version, whose metadata and lock are preserved. If the source version
-    is encrypted, `kms` is set in the headers passed to the target.
+    If `version` is given, the copier imports that one object version, and both buckets must be views that address it.
+    The version's metadata and Object Lock settings are then preserved. If the version is encrypted, the copier sets the
+    `kms` field of its headers, which tells the target to encrypt the copy.
     """
 
     def __init__(

@@ -1,6 +1,7 @@
-"""The job `bucket.copy` copies objects between two locations in this cluster, in the same way as an import.
+"""Implements the job `bucket.copy`, which copies objects between two locations in this cluster.
 
-A location is a bucket and a prefix. The copy of `FROM_PREFIX + rest` has the key `TO_PREFIX + rest`.
+It uses the same copying code as an import from another S3 server. A location is a bucket and a key prefix. The copy's
+key is the source key, with the source prefix replaced by the target prefix.
 """
 
 from __future__ import annotations
@@ -23,7 +24,8 @@ ARGUMENTS = frozenset({"from", "to", "rate"})
 OBJECTS_AT_ONCE = 32
 """The number of concurrent copies.
 
-It is higher than for imports, because no other server bears the load and small objects share commits.
+It is higher than for imports, because no other server bears the load. Concurrent writes of small objects also share
+metadata commits.
 """
 
 

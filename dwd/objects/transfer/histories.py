@@ -13,7 +13,10 @@ from dwd.objects.transfer.lookup import ASKED_AT_ONCE, PAGES_MAX
 from dwd.runtime.concurrency import for_each_concurrent
 
 KEY_PAGE_VERSIONS = 100
-"""The page size when listing one key's versions. It is small, because entries for other keys are discarded."""
+"""The page size when listing one key's versions.
+
+S3 lists by prefix, so a page may also hold longer keys, which are discarded. A small page wastes less.
+"""
 
 
 class HasKey(Protocol):
@@ -69,7 +72,11 @@ async def read_key_history(lister: VersionLister[V], key: str) -> list[V]:
 async def read_key_histories(
     lister: VersionLister[V], keys: Collection[str], *, prefix: str, after: str
 ) -> dict[str, list[V]]:
-    """Returns the versions of each key. Lists from `after`, and looks up the remaining keys one by one."""
+    """Returns the versions of each of `keys`.
+
+    It first reads a bounded part of the listing that follows the key `after`. Keys for which that part gives no
+    definite answer are then looked up one by one.
+    """
     by_key: dict[str, list[V]] = {}
     covered, last, has_ended = after, max(keys, key=str.encode).encode(), False
     for _ in range(PAGES_MAX):

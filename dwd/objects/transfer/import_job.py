@@ -34,7 +34,7 @@ from dwd.objects.transfer.version_sweep import VersionOptions, VersionSweep
 
 COUNT, COPY = "count", "copy"
 SWEEPS_MAX = 3
-"""The limit on verification sweeps, because a source that is still being written may never settle."""
+"""The limit on verification sweeps. While clients write to the source, every sweep may find new changes."""
 REPLACE, VERSIONS, DELETE, IN_USE, BEST_EFFORT = "replace", "versions", "delete", "in_use", "best_effort"
 OLDER, ALL = "older", "all"
 """The values of `replace`, which selects the differing local objects that may be overwritten."""
@@ -139,7 +139,11 @@ class ImportKind:
 
 
 async def sweep_until_equal(job: RunningJob, sweep: Sweep, target: str, *, must_settle: bool = False) -> None:
-    """Sweeps until nothing differs, and concludes the job. Raises Conflict when something could not be copied."""
+    """Repeats the sweep until nothing differs or SWEEPS_MAX is reached, and records the job's summary.
+
+    Raises Conflict if some object could not be copied. With `must_settle`, it also raises Conflict if the last sweep
+    still changed the target.
+    """
     tally = await sweep.run()
     while tally.changed and tally.sweeps < SWEEPS_MAX - 1:
         sweep.tally = tally.next_sweep()

@@ -1,4 +1,4 @@
-"""Looks up the objects of one bucket in another."""
+"""Finds, for a page of objects from one bucket, the objects with the same keys in another bucket."""
 
 from __future__ import annotations
 
@@ -19,7 +19,10 @@ ASKED_AT_ONCE = 16
 
 
 async def read_first_page(bucket: RemoteBucket, *, prefix: str, after: str) -> tuple[RemoteObject, ...]:
-    """Returns the next objects after the key `after`, or none at the end. Feature probe objects are omitted."""
+    """Returns the next page of objects after the key `after`. The result is empty at the end of the listing.
+
+    Omits the test objects that dwd writes to detect a server's features.
+    """
     async with aclosing(bucket.pages(prefix=prefix, after=after)) as pages:
         async for page in pages:
             if objects := tuple(entry for entry in page if not is_probe(entry.key)):

@@ -40,7 +40,7 @@ FOLLOW = "follow"
 EVERY_SECONDS_MIN = 10
 EVERY_SECONDS_MAX = 7 * DAY_SECONDS
 REST_SECONDS = 20.0
-"""The longest wait between progress reports. A job that stays silent for long is reassigned."""
+"""The longest wait between progress reports. A job that does not report for a long time is reassigned."""
 _LAG = metrics.gauge(
     "dwd.transfer.mirror.lag",
     "Replication lag of a mirror, by job, on the node that runs it",
@@ -228,10 +228,9 @@ async def prune_target(
     prefix: str,
     alive: Callable[[], Awaitable[None]],
 ) -> SweepProgress:
-    """Deletes target objects that the source lacks, and returns the updated progress. `alive` is awaited after each
-    page.
+    """Deletes target objects that the source lacks, and returns the updated progress.
 
-    Raises SafetyRefused transfer.empty_source.
+    The callback `alive` is awaited after each page. Raises SafetyRefused transfer.empty_source if the source is empty.
     """
     after, guard = "", LoopGuard()
     while page := await read_first_page(target, prefix=prefix, after=after):

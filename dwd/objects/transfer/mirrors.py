@@ -1,4 +1,7 @@
-"""Lists the mirrors and their status from the local control state."""
+"""Lists the active mirror jobs, which keep one bucket in sync with another.
+
+The jobs and their status come from this node's copy of the cluster-wide metadata.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Adapts a local bucket to the `RemoteBucket` interface, so that the same code copies in both directions."""
+"""Adapts a bucket of this cluster to `RemoteBucket`, the interface for a bucket on another S3 server.
+
+The same code can therefore copy objects into the cluster and out of it.
+"""
 
 from __future__ import annotations
 

@@ -113,7 +113,10 @@ class OwnVersions:
 
 
 class _VersionSlot(OwnBucket):
-    """A bucket view that writes one imported version. It needs no preconditions: the shard checks for conflicts."""
+    """A view of a bucket in which a write stores one imported version.
+
+    It ignores preconditions, because the metadata shard checks each imported version for conflicts.
+    """
 
     def __init__(self, context: Context, objects: Objects, name: str, copy: VersionCopy) -> None:
         super().__init__(objects, context.clock, name)
@@ -154,7 +157,10 @@ class _VersionSlot(OwnBucket):
         return info.etag
 
     async def _prepare_write(self, headers: ObjectHeaders) -> tuple[ObjectHeaders, Encryption | None]:
-        """Returns the headers and encryption to store. An encrypted source stays encrypted in any bucket."""
+        """Returns the headers and the encryption for the write.
+
+        If the source version is encrypted, the copy is too, even if the bucket has no default encryption.
+        """
         row = await bucket_row(self._context, self.name, deadline=self._new_deadline())
         needs_encryption = headers.kms is not None and bucket_encryption(row).mode is EncryptionMode.NONE
         encryption = Encryption(mode=EncryptionMode.CLUSTER) if needs_encryption else None

@@ -1,7 +1,8 @@
-"""Stores the detected features of each remote bucket in the control group, so that one probe serves all nodes.
+"""Stores which optional S3 features were detected for each bucket on a remote (a registered S3 server).
 
-Each stored value starts with the timestamp of the remote's configuration, followed by the features. If the
-configuration changes, the timestamp no longer matches and the bucket is probed again.
+The results are cluster settings in the control Raft group, so one node's detection serves all nodes. Each value starts
+with the time at which the remote's configuration last changed, followed by the features. If the configuration changes
+again, that time no longer matches, and the features are detected anew.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from dwd.meta.core.control.rows import RemoteRow
 from dwd.objects.s3client.core.features import Feature, Features
 
 VERSION = 19
-"""The minimum control group version at which the features of remotes are probed."""
+"""The state machine version that the control group must have reached before features are detected and stored."""
 SAVE_SECONDS = 10.0
 
 

@@ -1,4 +1,7 @@
-"""Creates S3 clients for registered remotes. The clients sign requests with the remote's current credentials."""
+"""Creates clients for remotes, which are the S3 servers that an administrator has registered.
+
+The clients sign requests with the remote's current credentials.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +29,7 @@ ASK_SECONDS = 10.0
 
 
 class StoredCredentials:
-    """The keys stored in the control group. New keys take effect at once, also for running work."""
+    """Provides the keys that the cluster stores for a remote. New keys take effect at once, even in running jobs."""
 
     def __init__(self, remotes: Remotes, name: str) -> None:
         self._remotes = remotes
@@ -53,7 +56,11 @@ class Remotes:
         self._opened: dict[str, tuple[bytes, Keys]] = {}
 
     async def bucket(self, remote: str, name: str) -> HttpBucket:
-        """Opens a bucket. Raises NotFound if the remote is unknown even after refreshing the control state."""
+        """Opens a bucket on a remote.
+
+        If this node does not know the remote, it refreshes its copy of the cluster-wide metadata. Raises NotFound if
+        the remote is still unknown.
+        """
         if self._meta.view.remote(remote) is None:
             await self._meta.refresh_view(deadline=self._clock.monotonic() + ASK_SECONDS)
         row = self.require_remote_row(remote)
@@ -72,7 +79,7 @@ class Remotes:
         _ = await (await self.bucket(remote, bucket)).detect_features(folder)
 
     def require_remote_row(self, remote: str) -> RemoteRow:
-        """Returns the remote's row from the local control state. Raises NotFound."""
+        """Returns the remote's configuration from this node's copy of the cluster-wide metadata. Raises NotFound."""
         row = self._meta.view.remote(remote)
         if row is None:
             raise NotFound(

@@ -1,4 +1,7 @@
-"""Counts the objects to copy: during planning if that is quick, otherwise as the job's first step."""
+"""Counts the objects and bytes that an import, copy or mirror job has to transfer.
+
+A small bucket is counted while the job is planned. For a large one, an import or copy job counts as its first step.
+"""
 
 from __future__ import annotations
 

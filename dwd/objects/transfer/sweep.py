@@ -77,7 +77,8 @@ class Sweep:
     `replaces_newer` also overwrites objects that are newer in the target. `rate` limits bytes per second. `cursor`
     encodes the progress for the job to store. `at_once` fixes the number of parallel copies.
 
-    With `is_mirror`, more passes follow. Only an outage then stops the pass, and unfinished uploads are kept.
+    `is_mirror` means that the job repeats its passes indefinitely. An object is then skipped after any error other than
+    an outage, and unfinished uploads are kept for the next pass.
     """
 
     noun = "object"
@@ -242,10 +243,10 @@ class Sweep:
         return True
 
     async def _attempt(self, key: str, act: Callable[[], Awaitable[bool]], version: str = "") -> FailedObject | bool:
-        """Runs `act` for one object, with retries, and returns its result. Returns a FailedObject if the object must be
-        skipped, or False if the source key is gone.
+        """Runs `act` for one object, with retries, and returns its result.
 
-        Raises errors that affect other objects too.
+        Returns a FailedObject if the object must be skipped, or False if the source key is gone. An error that affects
+        other objects too is raised.
         """
         if failure := self._unreadable.get((key, version)):
             return failure

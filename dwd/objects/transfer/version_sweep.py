@@ -1,7 +1,8 @@
-"""Copies a remote bucket's versions in one pass, preserving their IDs, times, order, tags and locks.
+"""Runs one pass (a sweep) that copies all object versions of a remote bucket into a local bucket.
+
+The copies keep their version IDs, times, order, tags and Object Lock settings.
 
 Invariants:
-
 * The latest version of a key is copied first, so an older one never becomes current.
 * A local version is deleted only if it was imported and is not locked. A fresh lookup of its key must also show that
   the source no longer has it.
@@ -53,10 +54,13 @@ class VersionOptions:
     verifies: bool = False
     """Whether to compare tags and locks, which takes a request per version.
 
-    With `deletes`, a version that a client wrote to the target counts as a failure.
+    If `deletes` is also set, each version that a client wrote directly to the target is reported as a failure.
     """
     in_use: bool = False
-    """Whether clients write to the target. A copy that would replace or hide their objects or tags then fails."""
+    """Whether clients write to the target bucket during the import.
+
+    If so, a copy fails instead of replacing or hiding an object or tags that a client wrote.
+    """
 
 
 class VersionSweep(Sweep):
@@ -155,9 +159,10 @@ class VersionSweep(Sweep):
     def _reject_conflicts(
         self, missing: Sequence[VersionCopy], rows: Sequence[ObjectRow], *, is_versioned: bool
     ) -> list[VersionCopy]:
-        """Finds a key's missing versions whose import would replace or hide protected local data.
+        """Finds the `missing` versions of a key whose import would wrongly replace or hide a local version.
 
-        Records them as failures and returns them. `missing` and `rows` must be ordered newest first.
+        Records them as failures and returns them. `rows` are the key's local versions. Both lists must be ordered
+        newest first.
         """
         refused: list[VersionCopy] = []
         in_use = self._options.in_use

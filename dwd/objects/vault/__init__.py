@@ -1,1 +1,1 @@
-"""Keeps the cluster logged in to Vault, and checks that the encryption keys kept there can be fetched."""
+"""Keeps the cluster logged in to HashiCorp Vault, and checks that the encryption keys there can be fetched."""

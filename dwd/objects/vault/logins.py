@@ -1,13 +1,16 @@
-"""Shares one Vault token per AppRole among all processes of the cluster, through a control group record.
+"""Shares one HashiCorp Vault token per AppRole among all processes of the cluster.
+
+The token is stored in a record in the control group, which is the Raft group for cluster-wide state.
 
 Vault locks a role after five failed logins, and resets that count only after 15 minutes without a failure. Therefore
-only one process logs in at a time, and it records a refused login for the other processes.
+only one process logs in at a time. If Vault refuses the login, the process records that, so that others do not repeat
+it.
 
 While the control group has no quorum, no process logs in, and each uses the last token that it saw. Nodes refuse S3
 requests during that time anyway.
 
 Hazard: if the control group has a quorum but no space for the record, logins cannot be coordinated. Each process then
-logs in by itself, so that encrypted objects stay readable. A wrong secret ID could then lock the role.
+logs in by itself, so that encrypted objects stay readable. With a wrong secret ID, these logins could lock the role.
 Source: Vault's manual, "User lockout".
 """
 
@@ -33,20 +36,24 @@ from dwd.net.keys.vault import Transit
 KIND = "vault.login"
 REFUSAL_SECONDS = 16 * 60
 REFUSALS_MAX = 3
-"""The limit on a role's refused secret IDs. Once it is reached, only the secret ID that last worked is tried."""
+"""How many different secret IDs Vault may refuse for a role before logins are restricted.
+
+After that, only the secret ID that last worked is tried, until REFUSAL_SECONDS have passed since the last refusal.
+"""
 CLAIM_SECONDS, POLL_SECONDS, WAIT_SECONDS = 15, 0.2, 60
 REUSE_SECONDS = 30
-"""The minimum age at which a rejected token is replaced.
+"""How long a new token is reused even if Vault rejects it.
 
-Vault returns the same error for an expired token and for a missing permission.
+Vault returns the same error for an expired token and for a missing permission. Without this delay, a missing permission
+would cause a new login for every request.
 """
 
 
 @frozen
 class LoginState:
-    """The shared login state of one AppRole.
+    """The shared login state of one AppRole. `accepted` and `refused` hold digests of secret IDs.
 
-    The token is the record's secret. `accepted` and `refused` hold digests of secret IDs.
+    The token itself is stored separately, in the encrypted part of the same record.
     """
 
     claimed_unix_ms: int = 0
@@ -216,7 +223,7 @@ class SharedLogins:
 
 
 def _is_full(error: DwError) -> bool:
-    """Returns whether the control group has used up its disk, including the reserve, or its record limit."""
+    """Returns whether the error means that the control group is out of disk space or has reached its record limit."""
     return isinstance(error, NoSpace) or error.code == "meta.records"
 
 

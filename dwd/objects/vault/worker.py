@@ -1,4 +1,7 @@
-"""Renews Vault tokens, and tests the encryption keys kept in Vault, to report a failure before clients notice it."""
+"""Renews HashiCorp Vault tokens, and periodically tests the encryption keys that are kept in Vault.
+
+The tests let the node report an unavailable key before clients notice it.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Selects the committed entries for the state machine, and frees them once they are applied."""
+"""Selects the committed log entries to apply to the state machine, and frees their memory once they are applied."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def take_entries_to_apply(state: State) -> tuple[Entry, ...]:
 
 
 def record_applied(state: State, index: LogIndex) -> None:
-    """Notes that the state machine has reached `index`, and frees the entries that it no longer needs."""
+    """Records that the state machine has applied up to `index`, and lets the log evict those entries from memory."""
     if index > state.handed:
         raise InvariantViolation("applied an entry that was never handed out", index=index, handed=state.handed)
     if index <= state.applied:

@@ -1,8 +1,9 @@
-"""Detects local clock skew by comparison with a quorum's clocks. The functions are pure, and times are milliseconds.
+"""Detects whether this node's clock is wrong, by comparing it with the clocks of a quorum.
 
-All clocks are relative to the local monotonic clock, which cannot be set. The reference time is the median of the known
-clocks, including the local one. With an even number of clocks, the whole interval between the middle two counts as the
-median. Two clocks that differ cannot show which is wrong, so neither is blamed.
+The functions are pure. Each clock is given as its offset in milliseconds from the local monotonic clock, which cannot
+be set. The reference time is the median of the known clocks, including the local one. With an even number of clocks,
+the whole interval between the middle two counts as the median. If only two clocks are known and they differ, neither
+therefore counts as wrong.
 
 Source: Mills, NTP (RFC 5905, 8: offset and delay of a round trip; 11.2.1: a majority of clocks).
 """

@@ -19,9 +19,15 @@ from dwd.raft.core.types import Configuration, Member, MemberRole
 
 PLAIN, JOINT = 1, 2
 MEMBERS_MAX = 1_024
-"""The most members in a group. The limit is high because every node of a region belongs to the control group."""
+"""The maximum number of members in a group.
+
+The limit is high because every node of a region is a member of the Raft group for cluster-wide state.
+"""
 MEMBERS_WITHOUT_RELAYS_MAX = 64
-"""The member limit of releases without relay support. They treat a larger configuration as corrupt."""
+"""The member limit of older releases, which lack relays (`dwd.raft.core.relay`).
+
+Those releases treat a larger configuration as corrupt.
+"""
 
 _HEAD = struct.Struct(">BH")
 _MEMBER = struct.Struct(">QQBI")

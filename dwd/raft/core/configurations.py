@@ -1,6 +1,7 @@
-"""Tracks the configurations in the log. The newest one is in effect, even before it is committed.
+"""Tracks the membership configurations in a Raft log. The newest one is in effect, even before it is committed.
 
-Source: Ongaro's thesis 4.1: a server uses the latest configuration in its log; if it is truncated, the one before.
+Source: Ongaro's thesis 4.1. A server uses the latest configuration in its log. If that entry is truncated, the server
+reverts to the previous configuration.
 """
 
 from __future__ import annotations

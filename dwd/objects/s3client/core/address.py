@@ -27,7 +27,8 @@ class ServerAddress:
     virtual_host: bool = False
     """Whether the bucket name goes into the host name.
 
-    AWS is always addressed that way, unless the bucket name has dots, which its TLS certificate would not match.
+    For AWS it does so regardless, unless the bucket name has dots. AWS's TLS certificate would not match such a host
+    name.
     """
 
     @property

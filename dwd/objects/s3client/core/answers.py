@@ -1,7 +1,8 @@
 """Parses the XML responses of S3 servers, and builds XML request bodies.
 
-Servers differ in whether they use a namespace, encode names and quote ETags. Invalid responses raise Corrupt, because a
-partly understood listing would produce a copy that lacks objects.
+The parsers accept responses with or without an XML namespace, URL-encoded keys and quoted ETags, because servers
+differ. An invalid response raises Corrupt. If a listing were only partly understood, a copy of the bucket would lack
+objects.
 
 Source: AWS ListObjectsV2, ListParts, CreateMultipartUpload, CompleteMultipartUpload, DeleteObjects.
 """
@@ -210,7 +211,7 @@ def read_text(data: bytes, root: str, name: str) -> Work[str]:
 
 
 def read_deletion(data: bytes) -> Work[tuple[Undeleted, ...]]:
-    """Returns the per-object failures of DeleteObjects, which responds with 200 regardless."""
+    """Returns the objects that DeleteObjects failed to delete. Its status is 200 even if some deletions failed."""
     tree = yield from read(data, "DeleteResult")
     errors = [
         child_texts_by_name(error) for error in children(tree, "Error") if find_child_text(error, "Code") != "NoSuchKey"

@@ -21,7 +21,7 @@ class LoopGuard:
         self._pages = self._empty = 0
 
     def advance(self, last: object) -> None:
-        """Notes the last entry of a page, or None for an empty page. Raises Corrupt if the listing repeats itself."""
+        """Records the last entry of a page, or None for an empty page. Raises Corrupt if the listing repeats itself."""
         if last is None:
             self._empty += 1
             if self._empty > EMPTY_PAGES_MAX:

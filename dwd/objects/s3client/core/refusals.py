@@ -83,9 +83,10 @@ _BY_STATUS: Mapping[int, str] = {
     503: "SlowDown",
     504: "InternalError",
 }
-"""The S3 error code assumed for each HTTP status if a response has no S3 error document, as from HEAD or a proxy.
+"""The S3 error code assumed for each HTTP status if the response has no known S3 error code.
 
-404 and 416 are left out on purpose: only S3's own error code proves that something does not exist.
+Responses to HEAD and responses from a proxy have none. 404 and 416 are left out on purpose: only S3's own error code
+proves that an object or a byte range does not exist.
 """
 _INSUFFICIENT_STORAGE = 507
 _FULL = frozenset({"QuotaExceeded", "InsufficientCapacity", "XMinioStorageFull", "XMinioAdminBucketQuotaExceeded"})

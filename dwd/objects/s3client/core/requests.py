@@ -1,8 +1,8 @@
 """Builds and signs requests to an S3 server.
 
-Invariants: the signed request is exactly the sent one, with the path encoded once and never normalized. A buffered body
-is signed with its digest. A streaming body uses UNSIGNED-PAYLOAD, because its digest is known too late.
-
+Invariants: a request is sent exactly as it was signed, so its path is encoded once and never normalized. The signature
+covers the SHA-256 of a buffered body. A streaming body uses UNSIGNED-PAYLOAD, because the headers are sent before its
+SHA-256 is known.
 Source: AWS "Authenticating Requests: Using the Authorization Header" and "... Using Query Parameters".
 """
 

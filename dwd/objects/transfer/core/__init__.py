@@ -1,1 +1,1 @@
-"""Decides from the metadata of both sides which objects to copy, and in which parts. It does no I/O."""
+"""Compares the metadata of two buckets to decide which objects to copy, and in which parts. It does no I/O."""

@@ -1,13 +1,13 @@
-"""Decides whether an object is the same in source and target.
+"""Decides whether an object in a source bucket is the same as its copy in a target bucket.
 
 An ETag is the MD5 of the data, or for a multipart object the MD5 of the parts' MD5s. A copy with the same part size
 normally has the same ETag. Servers may compute it differently, however, as for SSE-C and SSE-KMS objects. Every copy
-therefore stores the source's ETag in the metadata entry SOURCE_ETAG. That entry also distinguishes copies from other
-writes.
+therefore stores the source's ETag in the user metadata entry SOURCE_ETAG. That entry also distinguishes copies from
+other writes.
 
-Tools may edit an object but keep its metadata, which leaves SOURCE_ETAG stale. The entry is therefore ignored if both
-ETags are MD5s of the data and can be compared directly. Some source ETags look like an MD5 but are not one. They are
-stored with the prefix `W/`, so that their entry is not ignored.
+A tool may edit a copy but keep its metadata, so that SOURCE_ETAG no longer describes the data. To detect such edits,
+the entry is ignored whenever both ETags are MD5s of the data, and the ETags are compared directly. Some source ETags
+look like an MD5 but are not one. They are stored with the prefix `W/`, so that their entry is not ignored.
 """
 
 from __future__ import annotations

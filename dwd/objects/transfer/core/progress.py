@@ -1,4 +1,6 @@
-"""Defines the cursor of a transfer job: the position and results of a sweep, which is one pass over all objects.
+"""Defines the saved state (cursor) of a job that copies objects between buckets.
+
+It holds the position and the results of the current sweep, which is one pass over all objects.
 
 Invariant: the result of `encode` stays under CURSOR_BYTES_MAX, however long the keys are. Failed keys that do not fit
 are counted but not listed.
@@ -133,7 +135,10 @@ def _truncate_rows(rows: tuple[Any, ...], limit: int) -> tuple[Any, ...]:
 
 
 def encode(tally: SweepProgress) -> bytes:
-    """Encodes the progress. Unused fields that release 1.1 cannot read are omitted."""
+    """Encodes the progress as JSON.
+
+    The fields `version` and `refused` are omitted while they have their defaults, because release 1.1 cannot read them.
+    """
     unused = (("version", ""), ("refused", 0))
     return _encode_json(asdict(tally, dict_factory=lambda pairs: dict(pair for pair in pairs if pair not in unused)))
 

@@ -21,7 +21,7 @@ from dwd.objects.s3client.core.answers import ListedVersion
 
 @frozen
 class VersionCopy:
-    """A planned copy of one source version. `there` is the target row that currently has its ID."""
+    """A planned copy of one source version. `there` is the target's version with the same ID, if any."""
 
     source: ListedVersion
     origin: Origin
