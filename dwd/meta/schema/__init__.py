@@ -1,1 +1,4 @@
-"""The tables as commented SQL: `common.sql` for every group, and one file for each kind of group."""
+"""Holds the table definitions as commented SQL.
+
+`common.sql` applies to every Raft group, and each kind of group has one more file.
+"""

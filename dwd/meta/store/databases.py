@@ -1,4 +1,10 @@
-"""Manages a node's metadata databases: opens them for the Raft host, provides readers, and deletes dropped replicas."""
+"""Manages a node's metadata databases, one SQLite database for each Raft group.
+
+It opens them for the Raft host (`Host`), provides read connections, and deletes the databases of removed replicas.
+
+A group's active version is the version of the schema and commands that its replicas use. The control group is the Raft
+group for cluster-wide state.
+"""
 
 from __future__ import annotations
 
@@ -103,8 +109,9 @@ class Databases:
         self._loop: asyncio.AbstractEventLoop | None = None
 
     def open(self, group: GroupId) -> StateMachine:
-        """Opens the group's state machine for `Host`. If this raises Corrupt, the host discards and reseeds the
-        replica.
+        """Opens the group's state machine for `Host`.
+
+        If this raises Corrupt, the host discards the replica and rebuilds it from the other replicas.
         """
         choose_process = self.choose_process if group_kind(group) == "shard" else None
         machine = (DelegatingMachine if choose_process else SqliteMachine)(
@@ -264,7 +271,7 @@ def list_stored_groups(files: Files, root: Path) -> set[GroupId]:
 
 
 def folder_of(root: Path, group: GroupId) -> Path:
-    """Returns the directory that holds the group's database generations."""
+    """Returns the directory that holds the group's database files."""
     return root / f"group-{hex_id(group)}"
 
 
@@ -312,7 +319,7 @@ def _read_closing_position(parent: apsw.Connection, resharding: Resharding) -> S
 def _split(copy: apsw.Connection, resharding: Resharding, child: GroupId, first: SnapshotMeta) -> None:
     """Turns a copy of the parent shard's database into one child of a split.
 
-    The child inherits the parent's state hash sums, so no rows are hashed again.
+    The child inherits the parent's per-table sums of row hashes, which replicas compare. So no rows are hashed again.
     """
     is_left = child == resharding.id
     bounds = Bounds(resharding.start, resharding.cut) if is_left else Bounds(resharding.cut, resharding.end)

@@ -34,7 +34,10 @@ from dwd.raft.ports import Scan, StateHash
 
 
 class MachineProcess(Protocol):
-    """A process that runs a `MachineServer`. `machines` holds the numbers of the state machines delegated to it."""
+    """A process that runs a `MachineServer`.
+
+    `machines` identifies the state machines delegated to it, each by the number of its database file (`Live.number`).
+    """
 
     machines: set[int]
 

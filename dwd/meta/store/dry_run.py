@@ -1,4 +1,4 @@
-"""Runs migrations on a copy of a group's database, to learn what they would do before anything changes."""
+"""Runs schema migrations on a copy of a Raft group's database, to learn their cost and whether they would fail."""
 
 from __future__ import annotations
 
@@ -75,7 +75,8 @@ def dry_run_migrations(
 def _describe_failure(error: Conflict) -> str:
     """Returns the error's message, followed by the message of the SQLite error that caused it.
 
-    The error itself omits SQLite's message, because refusals must be identical on all replicas.
+    The error itself omits SQLite's message. That message varies between SQLite versions, and a command's error must be
+    identical on all replicas.
     """
     cause = error.__cause__
     while cause is not None and not isinstance(cause, apsw.Error):

@@ -123,10 +123,10 @@ class Generations:
                 self._files.remove(self._directory / name)
 
     def discard(self) -> None:
-        """Removes all generations, starting with the pointer, so that a crash leaves no partial database live.
+        """Removes all generations. The CURRENT file goes first, so that it never points to a partly deleted database.
 
-        Removals are synced, because a file that reappears after power loss would look like a database that lost its
-        pointer.
+        The removals are synced. Otherwise a database file could reappear after a power loss, and would look like a
+        database whose CURRENT file was lost.
         """
         if not self._files.exists(self._directory):
             return

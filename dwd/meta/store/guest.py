@@ -1,6 +1,7 @@
-"""Gives another process (a guest) read access to a node's databases while the daemon writes to them.
+"""Gives another process (a guest) read access to a node's metadata databases while the daemon writes to them.
 
-When the daemon replaces a group's database file, the new file gets a higher generation number.
+Each Raft group has one database. When the daemon replaces a group's database file, the new file gets a higher
+generation number.
 
 Invariants:
 * a guest opens databases read-only, so it never makes a checkpoint or removes a write-ahead log;
@@ -50,7 +51,7 @@ class GuestDatabases:
     def update_replicas(self, groups: Mapping[GroupId, tuple[int, int]]) -> None:
         """Replaces the set of working replicas.
 
-        `groups` maps each group to its generation number and active version.
+        `groups` maps each group to its generation number and its current schema version.
         """
         self.sound = {group: version for group, (_, version) in groups.items()}
         for group in self._numbers.keys() - groups.keys():
@@ -60,7 +61,9 @@ class GuestDatabases:
             self.update_generation(group, number)
 
     def notify_watchers(self, parts: frozenset[Part]) -> None:
-        """Tells the watchers that the daemon has changed these parts of the control group."""
+        """Tells the watchers that the daemon has changed these parts of the cluster-wide state (the control Raft
+        group).
+        """
         for callback in self._watchers:
             callback(parts)
 

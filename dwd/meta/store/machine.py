@@ -46,7 +46,7 @@ from dwd.runtime.failed_syncs import reload_wal
 from dwd.runtime.files import Files
 
 SETTLED_ENTRIES = 32
-"""How many commands are applied, at most, before the rows that they changed are added to the state hash."""
+"""The most commands applied before their changed rows are added to the state hash, which replicas compare."""
 WALKING_MS = 1_000
 """How long a migration counts as running after its latest batch, measured by the log entries' timestamps."""
 
@@ -62,7 +62,7 @@ class _Open:
 
 
 Changed = Callable[[frozenset[Part]], None]
-"""Called on the group's thread after a commit that changed the control group."""
+"""A callback that runs on the applying thread after a commit changes the control Raft group's state."""
 
 
 @frozen
@@ -365,7 +365,7 @@ class SqliteMachine:
         return self._open.engine.apply(envelope, at)
 
     def _record_checkpoint(self, definition: int) -> None:
-        """Records the state hash at a checkpoint command. For an unknown hash definition, it records nothing."""
+        """Records the state hash for comparison with other replicas, unless its format `definition` is unknown."""
         if definition == DEFINITION:
             self._hasher.record(self._at)
 

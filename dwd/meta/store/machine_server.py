@@ -35,7 +35,10 @@ HEAD = struct.Struct(">BQ")
 ENTRY = struct.Struct(">QQQB")
 WAL_LIMIT = struct.Struct(">d")
 APPLIED = struct.Struct(">QQ")
-"""The header of an APPLY reply: the active version, and the time until which a migration counts as running."""
+"""The header of an APPLY reply.
+
+It has the shard's current schema version, and the time (Unix ms) until which a migration counts as running.
+"""
 
 _KINDS = {int(kind): kind for kind in EntryKind}
 
@@ -92,7 +95,8 @@ class MachineServer:
     def handle(self, request: Sequence[bytes]) -> list[bytes]:
         """Runs a request and returns the reply. Expected errors are encoded in the reply.
 
-        An exception means a bug, and must end this process. The daemon then does the work itself and hits the same bug.
+        Any exception that this method raises means a bug, and the caller must end this process. The daemon then runs
+        the request itself, so the bug surfaces there.
         """
         operation, number = HEAD.unpack(request[0])
         try:

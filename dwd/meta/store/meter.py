@@ -23,8 +23,8 @@ _LISTINGS = frozenset((ListObjects, ListVersions, ListUploads))
 _STRIDE = 0x9E3779B9
 """The increment of the counter that decides which keys are sampled.
 
-It is the counter's range, LOTS, divided by the golden ratio. Its multiples spread evenly, so sampling never aligns with
-a periodic load.
+The counter wraps around at LOTS, and this increment is LOTS divided by the golden ratio. Multiples of such a number
+spread evenly over the range, so sampling never aligns with a periodic load.
 """
 
 

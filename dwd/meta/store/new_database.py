@@ -1,4 +1,4 @@
-"""Prepares a database for use: creates a group's first database, or verifies a received snapshot."""
+"""Prepares a database for use: creates a Raft group's first database, or verifies a received snapshot."""
 
 from __future__ import annotations
 
@@ -16,9 +16,10 @@ from dwd.raft.core.types import SnapshotMeta
 
 
 def create_first_database(generations: Generations, cluster: ClusterId, group: GroupId, version: int, vfs: str) -> Path:
-    """Creates an empty database and makes it live.
+    """Creates an empty database, and points the group's CURRENT file to it. That file names the database in use.
 
-    Raises Corrupt if an existing database has applied entries: its CURRENT file was lost, and it may be the last copy.
+    Raises Corrupt if the directory already has a database with applied entries. In that case the CURRENT file was lost,
+    and that database may be the last copy of the data.
     """
     for path in generations.list_databases():
         if database.read_applied_index(path, vfs) > 0:

@@ -1,6 +1,6 @@
-"""Queries a group's database alongside its writer. Short queries run on the event loop, long ones on threads.
+"""Queries a Raft group's database while its writer runs. Short queries run on the event loop, long ones on threads.
 
-A point read takes about 20 us, less than a round trip to a thread.
+A point read takes about 20 us, which is less than handing it to a thread would cost.
 
 Invariant: each result comes from one read transaction, at or after the requested log index.
 """

@@ -127,7 +127,7 @@ class StateHasher:
         self.newest = None if newest is None else _parse_checkpoint(newest)
 
     def switch_version(self, version: int) -> None:
-        """Switches to a new active version, and recomputes the sums of tables whose schema changed.
+        """Switches to a new schema version, and recomputes the sums of tables whose schema changed.
 
         This is needed because SQLite's pre-update hook does not report the rows that a schema change affects.
         """
@@ -156,7 +156,7 @@ class StateHasher:
         )
 
     def record(self, position: SnapshotMeta) -> None:
-        """Stores the digest of the checkpoint at `position`, for comparison with other replicas."""
+        """Stores the current digest as a checkpoint: the state hash at `position`, which other replicas can compare."""
         self.settle()
         checkpoint = StateHash(
             index=position.index, definition=DEFINITION, digest=self._compute_digest(position, self._encode())

@@ -1,4 +1,6 @@
-"""Returns the free pages of a group's database to the file system. No row changes, so replicas vacuum independently.
+"""Returns the free pages of a Raft group's SQLite database to the file system.
+
+No row changes, so each replica vacuums independently.
 
 A database shrinks in place, a few pages at a time. Databases created before release 1.3 do not support that. Such a
 database is rewritten once, when most of it is free, and its group applies no entries meanwhile.

@@ -1,1 +1,1 @@
-"""Background workers for membership, liveness, deletion and housekeeping. They act on groups that this node leads."""
+"""Background workers for membership, liveness, deletion and housekeeping of the Raft groups that this node leads."""
