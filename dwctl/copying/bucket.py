@@ -51,7 +51,8 @@ class Bucket:
     def fetch_part_sizes(self, listed: Listed) -> tuple[int, ...] | None:
         """Fetches the sizes of a multipart object's parts. Returns an empty tuple for a single-part object.
 
-        Returns None if the sizes are unknown, so that the ETag cannot be computed from the object's bytes.
+        Returns None if the node does not know the sizes. In that case the caller cannot compute the object's ETag from
+        its bytes.
         """
         if "-" not in listed.etag:
             return ()

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 A = TypeVar("A")
 
 PAUSES = (0.2, 0.5, 1.0, 2.0, 4.0, 8.0, 15.0)
-"""The backoff in seconds between retries. The total is longer than a leader election."""
+"""The pauses between retries, in seconds. Together they last longer than a Raft leader election."""
 CALL_SECONDS = 30.0
 BYTES_PER_SECOND_MIN = 64 * KIB
 
@@ -38,8 +38,8 @@ class Stopped(Exception):
 class Nodes:
     """A pool of node connections, with one connection per thread.
 
-    `first` is an open connection that the caller still owns. All threads share that connection if the context has only
-    one node.
+    `first` is an open connection that the caller still owns. All threads share it if dwctl knows only one node of the
+    cluster. A thread also uses it if the thread cannot open its own connection.
     """
 
     def __init__(self, first: AdminClient) -> None:

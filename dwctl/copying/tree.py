@@ -1,7 +1,8 @@
 """Confines file access to one local directory tree.
 
 Invariant: every name below the root is opened relative to its parent's descriptor, and never through a symbolic link.
-So neither a key like `../x` nor a link that appears during the copy reaches a file elsewhere.
+Paths that contain `..` are rejected. So neither an object key like `../x` nor a symbolic link created during a copy can
+reach a file outside the tree.
 """
 
 from __future__ import annotations
@@ -108,7 +109,7 @@ class Tree:
 def split_safe_path(path: str) -> list[str]:
     """Splits a relative path into components. Raises InvalidArgument for NUL, `.`, `..` or an empty component.
 
-    Each accepted path therefore names one place below the root, and no other accepted path names that place.
+    An accepted path therefore cannot leave the directory that it is relative to, and has only one spelling.
     """
     names = path.split("/")
     if "\0" in path or any(name in {"", ".", ".."} for name in names):

@@ -31,10 +31,10 @@ if TYPE_CHECKING:
 M = TypeVar("M")
 
 PART_BYTES = 64 * MIB
-"""The part size of multipart uploads. A file larger than this is uploaded in parts.
+"""The part size of multipart uploads. A larger file is uploaded in parts.
 
-The size limits how much data is sent again after an interruption. Parts are larger if a file would otherwise need more
-than PARTS_MAX parts.
+After an interruption, only the unfinished part is sent again. The part size is increased for a file that would
+otherwise need more than PARTS_MAX parts.
 """
 PARTS_MAX = 10_000
 

@@ -25,14 +25,11 @@ if TYPE_CHECKING:
 READY_SECONDS = 60.0
 SETTLE_SECONDS = 120.0
 SHARD_SECONDS = 1.0
-"""The time added to startup timeouts per extra shard. A busy machine needs it to create the shard's replicas."""
+"""The time added to startup timeouts for each metadata shard after the first, to create its Raft replicas."""
 POLL_SECONDS = 0.15
 SETTLE_POLL_SECONDS = 0.25
 JOINS_AT_ONCE = 5
-"""The maximum number of parallel joins.
-
-Each join is a process that mostly imports modules, so running more joins than there are cores gains nothing.
-"""
+"""The maximum number of parallel `dwd join` processes. They mostly import modules, so the CPU is the limit."""
 TOKEN_MINUTES = 10
 VOTERS_MAX = 5
 Report = Callable[[str], None]
@@ -206,7 +203,10 @@ def _check_running(folder: DevFolder, nodes: list[DevNode]) -> None:
 
 
 def is_ready(node: DevNode) -> bool:
-    """Returns whether the node has started and its S3 listener responds. A failed-over node's 503 counts too."""
+    """Returns whether the node has started and its S3 listener responds.
+
+    A 503 counts as a response if the readiness probe also returns 503, as it does on a failed-over node.
+    """
     if not has_started(node.admin):
         return False
     status = fetch_http_status(node.s3, "/")
@@ -235,7 +235,7 @@ def fetch_http_status(address: str, path: str) -> int:
 
 
 def wait_settled(folder: DevFolder, plan: Plan, report: Report) -> None:
-    """Waits until every group has its expected voters and the layout includes every device."""
+    """Waits until every Raft group has its expected voters and the data placement layout includes every device."""
     deadline = time.monotonic() + scaled_timeout(SETTLE_SECONDS, plan.shards)
     last_note = missing = "the first status"
     report(f"waiting for {missing}")
@@ -267,7 +267,7 @@ def wait_settled(folder: DevFolder, plan: Plan, report: Report) -> None:
 def describe_instability(found: admin_pb2.ClusterStatusReply, nodes: int, *, groups: int = 2, devices: int = 1) -> str:
     """Describes what the cluster still lacks, or returns an empty string if it is stable.
 
-    `devices` is per node, and `groups` includes the control group.
+    `devices` is expected per node. `groups` counts the Raft groups: one per shard, and one for cluster-wide state.
     """
     voters = min(VOTERS_MAX, nodes - (nodes + 1) % 2)
     active = sum(d.state == "active" for d in found.devices)
@@ -369,7 +369,7 @@ def write_cluster_file(folder: DevFolder, plan: Plan) -> dict[str, Any]:
 
 
 def read_recovery_epoch(folder: DevFolder) -> int:
-    """Returns the recovery epoch saved in cluster.json, or 0."""
+    """Returns the recovery epoch in cluster.json, or 0. The epoch rises with each recovery from a lost quorum."""
     try:
         return int(json.loads(folder.cluster.read_text()).get("recovery_epoch", 0))
     except (OSError, ValueError, TypeError, AttributeError):

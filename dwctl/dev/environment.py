@@ -53,8 +53,8 @@ def env(
 def _read_s3_settings(outermost: Path, chosen: Path) -> dict[str, str]:
     """Reads the S3 endpoint and access key of a development cluster. Raises InvalidArgument.
 
-    `chosen` is the path of the cluster's cluster.json. `outermost` is the file that holds the settings: if the cluster
-    is a region, it is the federation's cluster.json.
+    `chosen` is the path of the cluster's own cluster.json. `outermost` is the file to read. That is the federation's
+    cluster.json if the cluster is a region of a federation, and `chosen` otherwise.
     """
     try:
         document = json.loads(outermost.read_text())

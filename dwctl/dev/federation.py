@@ -1,4 +1,8 @@
-"""Starts and stops a development federation through the ordinary admin API. Every step is idempotent."""
+"""Starts and stops a development federation: several local clusters (regions) that replicate to each other.
+
+The regions are joined through the ordinary admin API, and every step is idempotent. A relay process forwards all
+traffic between the regions, so that faults can be injected.
+"""
 
 from __future__ import annotations
 
@@ -24,9 +28,10 @@ STEP_SECONDS = 90.0
 
 
 def start_federation(folder: DevFolder, spec: FederationSpec, report: cluster.Report) -> dict[str, Any]:
-    """Starts the federation, or completes an interrupted start, and clears all link faults.
+    """Starts the federation, or completes an interrupted start, and clears all faults injected into its links.
 
-    Returns cluster.json once the first region's access key has reached every data region.
+    The first start waits until the first region's access key has reached every region that stores data. Returns the
+    content of the federation's cluster.json.
     """
     known = folder.federation.exists()
     plan = load_federation(folder) if known else plan_federation(folder, spec)

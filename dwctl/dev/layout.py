@@ -28,7 +28,10 @@ from dwd.base.user_files import read_text
 NODES_MAX = 64
 ENV_PORTS = "DWCTL_DEV_PORTS"
 PORTS = range(20_000, 32_000)
-"""The default range of listen ports. It lies below the ephemeral ports, so a stopped node's ports stay free."""
+"""The default range of listen ports.
+
+It lies below the ephemeral port range, so outgoing connections do not take the ports of a stopped node.
+"""
 _places = itertools.count(os.getpid() * 97)
 """A counter that gives the next position to try in the port range.
 
@@ -61,7 +64,10 @@ class DevNode:
 
 @frozen
 class Supervision:
-    """The settings for running nodes under supervisors."""
+    """The settings for running each node under a supervisor, a parent process that can switch it to another release.
+
+    `slots` is the directory of installed releases, with one subdirectory for each release.
+    """
 
     slots: str
     release: str
@@ -295,7 +301,8 @@ def _read_port_range() -> range:
 def write_config(folder: DevFolder, plan: Plan, node: DevNode) -> None:
     """Writes the node's dwd.toml.
 
-    The file allows SSE-C over plain HTTP. Other production restrictions are relaxed only if the user asked for that.
+    The file allows SSE-C over plain HTTP, which is safe only on loopback. Other production restrictions are relaxed
+    only if the user asked for that.
     """
     listener = _choose_postgres_section(folder, plan, node)
     lines = [
@@ -340,9 +347,10 @@ def write_config(folder: DevFolder, plan: Plan, node: DevNode) -> None:
 
 
 def _choose_postgres_section(folder: DevFolder, plan: Plan, node: DevNode) -> str:
-    """Returns the config section name of the PostgreSQL listener.
+    """Returns the name of the dwd.toml section for the PostgreSQL listener: "postgres" or "sql".
 
-    dwd 1.0 calls it "sql", and that name is kept while 1.0 can still read the node's data.
+    dwd 1.0 calls the section "sql". A cluster created with 1.0 keeps that name until the node's data format is
+    upgraded, because until then the node can still run 1.0.
     """
     if not (node.sql and plan.supervision and plan.supervision.release.startswith("1.0.")):
         return "postgres"

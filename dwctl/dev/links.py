@@ -1,7 +1,8 @@
-"""Sets the fault rules for links between development regions. A relay process forwards the traffic and applies them.
+"""Sets the faults to inject into the links between the regions of a development federation.
 
-The rules are in a file, so only the directory's owner can change them. On each connection to its control port, the
-relay reloads that file and then replies with byte counts. A reply therefore means that the rules are in effect.
+A relay process forwards the traffic between the regions and applies these fault rules. The rules are in a file, so only
+the directory's owner can change them. On each connection to its control port, the relay reloads that file and then
+replies with byte counts. A reply therefore means that the rules are in effect.
 """
 
 from __future__ import annotations

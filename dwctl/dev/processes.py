@@ -35,7 +35,10 @@ def daemon(*arguments: str) -> list[str]:
 
 
 def load_supervision(folder: DevFolder) -> Supervision | None:
-    """Returns the supervisor settings from the cluster's plan, or None if the nodes run without supervisors."""
+    """Returns the supervisor settings from the cluster's saved plan, or None if the nodes run without supervisors.
+
+    A supervisor is a parent process that can switch its node to another release.
+    """
     return load_plan(folder).supervision if folder.plan.exists() else None
 
 
@@ -202,7 +205,7 @@ def log_tail(folder: DevFolder, name: str) -> str:
 
 
 def require_down(folder: DevFolder, how: str) -> None:
-    """Raises Conflict if any daemon is running. `how` completes the message, as in "without TLS"."""
+    """Raises Conflict if any daemon is running. `how` ends the message "this cluster is running ..."."""
     if any(live_pid(folder, name) for name in daemon_names(folder)):
         hint = f"stop it first: `dwctl dev down --dir {quote_for_shell(folder.root)}`"
         raise Conflict("dev.running", f"this cluster is running {how}", hint=hint)

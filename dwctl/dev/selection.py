@@ -29,7 +29,11 @@ class Chosen:
 
 
 def find_dev_folder(chosen: Path | None, context: str | None) -> DevFolder:
-    """Returns --dir if given. Otherwise returns the directory of the context's federation or cluster."""
+    """Returns the folder `chosen` (the --dir option) if it is given.
+
+    Otherwise returns the folder of the cluster that the dwctl context selects. If that cluster is a region, returns the
+    folder of its federation instead.
+    """
     if chosen is not None:
         return DevFolder(root=chosen)
     root = find_cluster(context).path.parent

@@ -1,4 +1,4 @@
-"""dwctl remote: manages external S3 servers and their credentials."""
+"""dwctl remote: manages remotes (named external S3 servers) and their credentials."""
 
 from __future__ import annotations
 

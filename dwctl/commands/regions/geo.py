@@ -32,10 +32,13 @@ app.command(epilog=geo_bucket.EXAMPLE)(geo_bucket.bucket)
 app.command(epilog="Example: dwctl geo consistency photos quorum")(geo_bucket.consistency)
 
 COMPARE_SECONDS = 300.0
-"""The timeout for one page of a comparison, which may need many round trips over a slow link."""
+"""The timeout for one request that compares buckets between regions.
+
+The request returns one page of results, which may take many round trips over a slow link between the regions.
+"""
 WAIT_SECONDS_MIN = 0.5
 DIFFERENCES_MAX = 100
-"""The maximum number of differences listed for each bucket and region."""
+"""The maximum number of differing versions that `verify` and `sync` list for each bucket and peer region."""
 _HEALTHY_STATES = frozenset({"current", "sending", "throttled", "waiting"})
 
 BucketArgument = Annotated[str, typer.Argument(help="Only this bucket.", show_default=False)]
@@ -217,7 +220,10 @@ def _fetch_status(client: Client) -> geo_pb2.GeoStatusReply:
 
 
 def _compare_regions(client: Client, bucket: str, region: str, *, mend: bool) -> geo_pb2.CompareRegionsReply:
-    """Compares the regions page by page, and merges the pages into one comparison per bucket and region."""
+    """Compares this region's object versions with those of its peer regions. With `mend`, missing versions are resent.
+
+    Fetches all pages of the result, and merges them into one comparison per bucket and peer region.
+    """
     call, method = (client.change, client.geo.SyncRegions) if mend else (client.ask, client.geo.VerifyRegions)
     request = client.geo_pb.CompareRegionsRequest(bucket=bucket, region=region)
     merged: dict[tuple[str, str], geo_pb2.BucketComparison] = {}

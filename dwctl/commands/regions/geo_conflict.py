@@ -37,7 +37,7 @@ DryRunOption = Annotated[
 
 
 class Side(StrEnum):
-    """The side of a conflict to download."""
+    """The side of a conflict to download: the current version, or the version that lost the conflict."""
 
     CURRENT = "current"
     LOSER = "loser"

@@ -1,4 +1,4 @@
-"""dwctl region: manages the clusters that form a federation."""
+"""dwctl region: manages a federation, which is a set of clusters (regions) that replicate to each other."""
 
 from __future__ import annotations
 
