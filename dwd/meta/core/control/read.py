@@ -1,4 +1,4 @@
-"""Answers the control group's queries from its tables."""
+"""Answers the queries of the control group, the Raft group for cluster-wide state, from its SQLite tables."""
 
 from __future__ import annotations
 
@@ -207,7 +207,7 @@ _VERSIONING = {None: Versioning.OFF, documents.ENABLED: Versioning.ENABLED, docu
 
 
 def _bucket_select_sql(reader: Reader) -> LiteralString:
-    """Returns the SELECT statement for buckets that fits the control group's active version."""
+    """Returns the SELECT statement for buckets that fits the control group's current schema version."""
     return _BUCKETS_WITH_DOCUMENTS if documents.is_supported(reader) else _PLAIN_BUCKETS
 
 
@@ -236,7 +236,7 @@ def bucket(reader: Reader, name: str) -> BucketRow | None:
 
 
 def list_deleting_buckets(reader: Reader) -> tuple[BucketRow, ...]:
-    """Returns the buckets that are being deleted. There are few, however many buckets exist."""
+    """Returns the buckets that are being deleted. There are few of them, so the result is not paged."""
     rows = reader.rows(
         _bucket_select_sql(reader) + " WHERE state = ? ORDER BY name",
         (BucketState.DELETING,),

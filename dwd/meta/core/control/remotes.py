@@ -1,8 +1,7 @@
 """Stores remotes: the external S3 servers that imports, mirrors and backups use.
 
-    remotes   name | endpoint, region, virtual_host, authority, source, profile, access_key, sealed_keys, changed, by
-
-The table exists from control group version 7 on.
+The table `remotes` holds each server's address and credentials, by name. It exists from schema version 7 of the control
+Raft group.
 """
 
 from __future__ import annotations
@@ -53,7 +52,7 @@ def upgrade(tx: Tx) -> None:
 
 
 def is_supported(reader: Reader) -> bool:
-    """Returns whether the control group's active version supports remotes."""
+    """Returns whether the control group's schema version supports remotes."""
     return has_version(reader, VERSION)
 
 

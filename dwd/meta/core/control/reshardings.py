@@ -1,11 +1,11 @@
-"""Tracks the shard splits and merges (reshardings) in progress.
+"""Tracks the shard splits and merges (reshardings) in progress, in the control Raft group.
 
-A command that arrives after its resharding has ended does nothing. The exception is BeginResharding, which starts a new
-one.
+A resharding replaces old shards (parents) with new ones (children). A command that arrives after its resharding has
+ended does nothing. The exception is BeginResharding, which starts a new one.
 
 Invariants:
-* a shard is part of at most one resharding;
-* a shard's group ID is never reused, and its key range never changes.
+* A shard is part of at most one resharding.
+* A shard's group ID is never reused, and its key range never changes.
 """
 
 from __future__ import annotations

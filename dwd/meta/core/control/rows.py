@@ -1,4 +1,4 @@
-"""Immutable types for the rows of the control group's tables."""
+"""Defines immutable types for the table rows of the control group, the Raft group for cluster-wide state."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ class Encryption(IntEnum):
     ON = 1
     """Each object is encrypted with its own data key, which the bucket's key wraps."""
     NAMED_KEY = 2
-    """A named key of the cluster wraps the data key."""
+    """Each object's data key is wrapped by a cluster key that is selected by name, like a KMS key."""
 
 
 @frozen
@@ -122,7 +122,7 @@ class NodeRow:
     addresses: NodeAddresses
     domain: Domain
     sealing_key: bytes
-    """The node's public key to which cluster keys are encrypted."""
+    """The node's public key. The cluster keyring is encrypted with it, so that only this node can read its copy."""
     sealed_keyring: bytes
     liveness: Liveness
     liveness_since: Stamp
@@ -202,7 +202,7 @@ class BucketRow:
     object_lock: bytes = b""
     """The object lock configuration, which is opaque here. It is empty if there is none."""
     rules: Stamp = ZERO_STAMP
-    """When the bucket's rules document last changed, or 0 if it has none."""
+    """When the bucket's content rules last changed, or 0 if it has none."""
 
     @property
     def policy(self) -> Policy:
@@ -425,9 +425,9 @@ class KeySource(IntEnum):
     STORED = 0
     """The control group stores them, encrypted."""
     ENVIRONMENT = 1
-    """The environment of each node's daemon."""
+    """The environment variables of each node's daemon."""
     PROFILE = 2
-    """A profile in the AWS files of each node."""
+    """A named profile in the AWS credentials or config file on each node."""
 
 
 @frozen

@@ -1,4 +1,7 @@
-"""The map of shards, with the splits and merges that are under way."""
+"""Defines the shard map, which assigns ranges of object keys to metadata shards.
+
+The map also lists the shard splits and merges that are in progress.
+"""
 
 from __future__ import annotations
 

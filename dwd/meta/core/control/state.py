@@ -1,4 +1,4 @@
-"""The state that the control group's commands share while a batch of log entries is applied.
+"""Holds the state that the commands of the control Raft group share while a batch of log entries is applied.
 
 It holds the database transaction. It also tracks which parts of the data changed, so that readers can refresh their
 caches.

@@ -1,1 +1,1 @@
-"""Events: the one ordered history of what happened to the cluster, and why."""
+"""Stores the event history: one ordered list of what happened to the cluster, with the cause of each event."""

@@ -1,4 +1,7 @@
-"""The event types, the command that records an event, and the event queries."""
+"""Defines the types of the cluster's event history, the command that records an event, and the event queries.
+
+A subject is a label for a resource that an event concerns, such as a node or a bucket (`dwd.base.subjects`).
+"""
 
 from __future__ import annotations
 
@@ -45,7 +48,10 @@ class RecordEvent:
     """The resources that the event concerns, such as nodes or buckets, in the format of `dwd.base.subjects`."""
     severity: Severity = Severity.INFO
     causes: tuple[Cause, ...] = ()
-    """The possible causes. The first match is used; if none matches, the cause is the job that sent the command."""
+    """The possible causes. The first one that matches an earlier event is used.
+
+    If none matches and a job sent the command, the cause is the start of that job.
+    """
     by: str = ""
     """Who requested the action that the event describes."""
     key: str = ""

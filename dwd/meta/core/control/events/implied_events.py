@@ -1,11 +1,11 @@
-"""Derives the history events that a control group command causes, from the state before the command is applied.
+"""Derives the events that a command of the control Raft group adds to the cluster's history.
 
-These functions run before the command is validated. They check nothing themselves, and must not fail on a malformed
-command.
+The events are derived from the state before the command is validated and applied. The functions that derive them
+therefore must not fail on a malformed command, and check nothing themselves.
 
 Invariant: the derived events are discarded if the command is refused or writes nothing.
-Hazard: every replica derives and stores the events itself, and all must store the same rows. So any change to a
-command's events needs a new control group version.
+Hazard: every replica derives and stores the events itself, and all must store the same rows, whichever release they
+run. So any change to a command's events must take effect only from a new control group version.
 """
 
 from __future__ import annotations

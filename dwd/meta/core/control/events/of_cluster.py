@@ -1,4 +1,4 @@
-"""Derives the events for commands about layouts, settings, buckets and the shard map.
+"""Derives the cluster history events for commands about data placement (layouts), settings, buckets and shards.
 
 Each public function takes a command and yields that command's events. It does not apply the command.
 """

@@ -1,6 +1,7 @@
-"""Derives the events for job commands. Progress reports cause no events, because they come every second.
+"""Derives the cluster history events for commands about background jobs.
 
-Each public function takes a command and yields that command's events. It does not apply the command.
+Each public function takes a command and yields that command's events. It does not apply the command. Progress reports
+cause no events, because they come every second.
 """
 
 from __future__ import annotations

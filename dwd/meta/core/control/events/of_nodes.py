@@ -1,4 +1,4 @@
-"""Derives the events for commands about nodes and devices.
+"""Derives the cluster history events for commands about nodes and devices.
 
 A function that takes a command yields that command's events. It does not apply the command.
 """
@@ -24,7 +24,7 @@ _STANDINGS = {
     NodeStanding.DRAINED: ("node.drained", "is drained"),
 }
 _ANNOUNCED = {AbsenceKind.MAINTENANCE: "maintenance.began", AbsenceKind.FAILOVER: "failover.began"}
-"""Maps each kind of announced absence to the event that begins it.
+"""Maps each kind of planned node absence (maintenance or failover) to the event that begins it.
 
 If a node goes down during such an absence, that event is recorded as the cause.
 """
@@ -144,9 +144,10 @@ def _describe_device(reader: Reader, device: DeviceId, node: NodeId) -> tuple[st
 
 
 def absence_events(reader: Reader, command: SetSetting) -> Iterator[RecordEvent]:
-    """Yields the events for a change to a node's absence. Maintenance events are recorded elsewhere.
+    """Yields the events for a setting that fails a node over, or makes it give up its leaderships.
 
-    A failover causes an event when it is set and when it is removed, but not when it is updated.
+    A failover causes an event when it is set and when it is removed, but not when it is updated. Maintenance events are
+    recorded elsewhere.
     """
     for node, name in list(reader.rows("SELECT node, name FROM nodes")):
         about = (subjects.node(name),)

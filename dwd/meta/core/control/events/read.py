@@ -1,4 +1,7 @@
-"""Answers event queries. A control group without the event tables has an empty history."""
+"""Answers queries about the cluster's event history.
+
+The history is empty until the control Raft group is upgraded to a version that has the event tables.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Fills a new event history with the past events that can be reconstructed from the control group's rows."""
+"""Creates the cluster's event history, and fills it with the past events that existing tables still show.
+
+These are the creation of the cluster, the joining of each node, and the failure of each node that is down.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,7 @@ from dwd.meta.core.tx import Tx, has_table
 
 
 def upgrade(tx: Tx) -> None:
-    """Creates the event tables in the control group, and adds past events. Does nothing in other groups."""
+    """Creates the event tables in the control Raft group, and adds past events. Does nothing in other groups."""
     if not has_table(tx, "jobs"):
         return
     table.create(tx)

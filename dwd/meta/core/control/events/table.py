@@ -1,15 +1,16 @@
-"""Stores the event history, from control group version 15 on.
+"""Stores the cluster's event history in the control Raft group, from its schema version 15 on.
 
-    events           event | unix_ms, kind, text, about, severity, cause, asked_by, key, elapsed_ms, rows_before
-    event_subjects   subject, event
+The table `events` has one row per event. The table `event_subjects` indexes the events by subject, which is a resource
+that an event concerns, such as a node.
 
 Invariants:
-* the events of a command are written in the command's own transaction, so that none is lost or duplicated;
-* order and times come from the control group's log, not from the replica's clock. Times never decrease;
-* a cause comes before its effect;
-* an event's `rows_before` counts the rows that earlier events added to both tables, to enforce ROWS_MAX. For the oldest
-  event it counts all rows deleted so far, including those of newer events that were deleted early;
-* old events are deleted only when a new one is written, so an idle cluster writes nothing.
+* The events of a command are written in the command's own transaction, so that none is lost or duplicated.
+* Order and times come from the control group's log, not from the replica's clock. Times never decrease.
+* A cause comes before its effect.
+* An event's `rows_before` counts the rows that all earlier events added to both tables. In the oldest event, the column
+  instead counts all rows deleted so far, including those of newer events that were deleted early. The difference
+  between the two gives the number of stored rows, which ROWS_MAX limits.
+* Old events are deleted only when a new one is written, so an idle cluster writes nothing.
 
 Hazard: one log timestamp far in the future would make every event look expired. So ages are measured with `elapsed_ms`,
 which advances by at most a day between two events. To allow for one such jump, events are kept a day longer than

@@ -1,13 +1,14 @@
-"""The edits of IAM entities, and the names of their attributes.
+"""Defines the kinds of IAM entities, the names of their attributes, and the edits that change them.
 
-An entity is a set of attributes with text values. An attribute named KIND:NAME refers to another entity.
+An entity is a set of attributes with text values. An attribute named KIND:NAME refers to another entity, such as
+`policy:readonly`. Each kind of entity may have these attributes:
 
     policy     created, document
     provider   created, issuer, audiences, authority, keys
     group      created, policy:NAME
     role       created, policy:NAME, provider:NAME, claims, seconds-max, disabled, generation
     user       policy:NAME, group:NAME, role:NAME (the user may assume it), no-new-buckets, minio-compatible
-    key        expires, document, generation (the key was imported)
+    key        expires, document, generation (set if the key was imported)
 """
 
 from __future__ import annotations

@@ -4,11 +4,12 @@ Regions replicate CRDT maps called accounts, whose entries are called notes. Eac
 last writer wins.
 
 The attributes of a user or access key are in that user's or key's own account. So a key never arrives without its
-restrictions. Other entities, such as policies and roles, get user accounts with names that no real user can have. That
-lets a region below control group version 19, which does not know IAM, still forward them.
+restrictions. Other entities, such as policies and roles, are stored as user accounts with names that no real user can
+have. A region whose control Raft group is below version 19 does not know IAM, but still forwards user accounts.
 
 Such an older region would ignore the restrictions of a user or key. So a restricted user or key also has its `disabled`
-note set, with the value LIMITED. Older regions treat it as disabled, while newer regions ignore that value.
+note set, with the value LIMITED. Older regions treat that user or key as disabled, while newer regions ignore the
+value.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""Stores the attributes of IAM entities, from control group version 19 on.
+"""Stores the attributes of IAM entities in the control Raft group, from its schema version 19 on.
 
-    iam   kind, name, attribute | value
+The table `iam` has one row per attribute, with the key (entity kind, entity name, attribute).
 
 Hazard: references between entities are checked only for changes made in this region. After changes from another region
 are merged, an entity may refer to one that no longer exists.

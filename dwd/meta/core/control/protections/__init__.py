@@ -2,7 +2,7 @@
 
 Protections are stored by bucket name, so they outlive the bucket.
 
-Invariant: only a change that was made with knowledge of a protection can end it. So deleting or restoring a bucket ends
-no protection, and neither does a concurrent change in another region. Every region records an event in the transaction
-that ends a protection.
+Invariant: a protection ends only through a change whose sender had seen that protection. So deleting or restoring a
+bucket ends no protection, and neither does a concurrent change in another region. Every region records an event in the
+transaction that ends a protection.
 """

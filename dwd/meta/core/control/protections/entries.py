@@ -1,6 +1,7 @@
-"""Splits and merges classifications. A classification is a bucket's labels, retention periods and legal holds.
+"""Splits and merges classifications. A classification is a bucket's data labels, retention periods and legal holds.
 
-In a merge, the stronger protection wins.
+A label assigns objects to a data class, and retention periods and holds apply to data classes. In a merge, the stronger
+protection wins.
 """
 
 from __future__ import annotations
@@ -37,7 +38,10 @@ def merge_classifications(*values: Classification) -> Classification:
 
 
 def describe_removed(before: Classification, after: Classification) -> Iterator[str]:
-    """Describes the protections that `after` lacks. A label raised to a stricter class does not count."""
+    """Describes the protections of `before` that `after` lacks or weakens.
+
+    A label that was replaced by a stricter data class does not count as removed.
+    """
     for label in before.labels:
         if is_downgrade(
             frozenset({label.data_class}), after.classes_of(label.prefix, dict([label.tag] if label.tag else []))

@@ -1,4 +1,7 @@
-"""Updates protections, such as legal holds, in the same transaction as the local command that affects them."""
+"""Updates bucket protections, such as legal holds and retention periods, when a command in this region affects them.
+
+The update happens in the same transaction as the command.
+"""
 
 from __future__ import annotations
 

@@ -1,21 +1,22 @@
 """Replicates the protections of buckets between regions: labels, retentions, legal holds and compliance frameworks.
 
-Regions replicate CRDT maps called accounts, whose entries are called notes. Each bucket name has a protection account,
-with one note for each protection:
+A bucket's labels, retentions and holds together are its classification. Regions replicate CRDT maps called accounts,
+whose entries are called notes. Each bucket name has a protection account, with one note for each protection:
 
+    note's name                                      note's value
     label:DIGEST, retention:CLASS, hold:CLASS:NAME   a classification that contains only this protection
     exception:CLASS                                  the cluster-wide retention (seconds) that the bucket is exempt from
     framework:NAME                                   "on"
 
-An edit removes only the notes that it has seen. Among concurrent retentions, the longest wins.
+CLASS is a data class. An edit removes only the notes that it has seen. Among concurrent retentions, the longest wins.
 
-Regions below control group version 19 do not know protection accounts. Two measures keep such regions working:
+Regions whose control Raft group is below version 19 do not know protection accounts. Two measures keep them working:
 
 * A protection account is stored as a user account, under a name that no user can have. So older regions still forward
   it, and all regions compute the same digest of their accounts.
-* The bucket's own account also carries all its labels, retentions and holds as one classification document, which older
-  regions read. Beside that document, the note `itemised` names the edit of the protection account that made the same
-  change. A newer region applies the document only until that edit has arrived.
+* The bucket's own account also carries the whole classification as one document, which older regions read. Beside that
+  document, the note `itemised` names the edit of the protection account that made the same change. A newer region uses
+  the document until that edit arrives, and ignores the document afterward.
 """
 
 from __future__ import annotations

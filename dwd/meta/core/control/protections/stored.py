@@ -1,13 +1,13 @@
 """Reads and writes classifications. A classification is a bucket's data labels, retention periods and legal holds.
 
-From control group version 19 on, classifications are stored in these places:
+From version 19 of the control Raft group on, classifications are stored in these places:
 
-    for a bucket           the bucket document "classification"
-    for a deleted bucket   the record classes/NAME
-    for all buckets        the record classes/*
+    for a bucket           the table `bucket_documents`, with the kind "classification"
+    for a deleted bucket   the table `records`, at the path classes/NAME
+    for all buckets        the table `records`, at the path classes/*
 
-Hazard: every replica encodes classifications itself, and all must write the same bytes. So a new classification field
-needs a new control group version.
+Hazard: every replica encodes classifications itself, and all must write the same bytes, whichever release they run. So
+a new classification field needs a new control group version.
 """
 
 from __future__ import annotations
@@ -93,7 +93,10 @@ def write(control: Control, name: str, value: Classification, at: At) -> list[st
 
 
 def write_document(control: Control, bucket: str, kind: str, text: bytes, at: At) -> None:
-    """Sets a bucket document, or deletes it if `text` is empty, and advances the bucket's epoch."""
+    """Sets one of a bucket's configuration documents, or deletes it if `text` is empty.
+
+    It also advances the bucket's epoch, the counter by which shards detect writes that use outdated settings.
+    """
     tx = control.tx
     if text:
         tx.run("INSERT OR REPLACE INTO bucket_documents VALUES (?, ?, ?, ?)", (bucket, kind, text, at.stamp))

@@ -1,1 +1,1 @@
-"""Records: small named values that the control group stores for other packages without interpreting them."""
+"""Implements records: small named values that the control Raft group stores, uninterpreted, for other packages."""

@@ -1,4 +1,4 @@
-"""Commands and queries for records."""
+"""Defines the commands and queries for records, the small named values that the control Raft group stores."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Stores records, the small named values of other packages, from control group version 13 on.
+"""Stores records, the small named values of other packages, in the control Raft group from its version 13 on.
 
-    records   path | revision, body, sealed
+The table `records` maps each path to a revision, a body and an optional encrypted secret (`sealed`).
 
 Other packages keep settings and histories here through `dwd.meta.records`. Nothing is deleted automatically, so each
 package must trim its own history.

@@ -1,1 +1,4 @@
-"""The control group's multi-region state: the federation config, and the replicated users, keys and buckets."""
+"""Stores the multi-region state in the control Raft group.
+
+This is the config of the federation (the set of cooperating regions), and the users, keys and buckets that they share.
+"""

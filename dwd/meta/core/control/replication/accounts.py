@@ -2,11 +2,12 @@
 
 An account is a CRDT map (`dwd.base.crdt.notes`) whose entries are called notes. Each kind of account has these notes:
 
-    user     born = "admin" or "user" (set when the user is created); disabled
-    key      user = "BIRTH NAME", where BIRTH is the ID of the edit that created the user; disabled
-    bucket   live, owner, at-rest = "COMPRESSION ENCRYPTION KEY", document:KIND, merged-into = IDENTITY
-
-Users and buckets may also have quota = "BYTES OBJECTS".
+* A user has `born`, which is "admin" or "user" and is set when the user is created. It may have `disabled`.
+* An access key has `user` = "BIRTH NAME", where NAME is its user and BIRTH is the ID of the edit that created that
+  user. It may have `disabled`.
+* A bucket has `live` while it exists, `owner`, `at-rest` = "COMPRESSION ENCRYPTION KEY", and `document:KIND` for each
+  configuration document. After a merge with another bucket, `merged-into` holds that bucket's identity.
+* Users and buckets may also have `quota` = "BYTES OBJECTS".
 
 Setting a note wins over a concurrent removal of it. So if one region disables a key while another enables it, the key
 stays disabled.
@@ -111,9 +112,10 @@ def update_pending_flag(control: Control, account: Account) -> None:
 
 
 def list_accounts(reader: Reader, query: ListAccounts) -> AccountsAnswer:
-    """Returns a page of changed accounts.
+    """Returns a page of the accounts that changed after `query.after`.
 
-    A bucket's protections come before the bucket's own account. The cluster-wide protections come before both.
+    A bucket's account is preceded by the accounts that hold its protections (labels, retentions and holds). The
+    cluster-wide protections come first, and then the bucket's own.
     """
     statement = f"{_SELECT} WHERE revoked = ? AND changed > ? ORDER BY changed"
     changed = reader.rows(statement, (int(query.revoked), query.after)) if is_replicated(reader) else ()

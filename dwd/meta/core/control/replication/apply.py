@@ -1,4 +1,4 @@
-"""Dispatches each federation command and query to its handler."""
+"""Dispatches the commands and queries about the federation, the set of regions that replicate to each other."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def apply(control: Control, command: commands.FederationCommand, at: At) -> Rece
 
 
 def run_query(reader: Reader, query: commands.FederationQuery) -> object:
-    """Runs a federation query. It works in every version of the control group."""
+    """Runs a federation query. It works in every schema version of the control Raft group."""
     match query:
         case commands.GetCharter():
             return federation_config.read_config_row(reader)

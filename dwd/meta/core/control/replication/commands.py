@@ -1,4 +1,8 @@
-"""The control group's federation commands and queries. Each command is safe to send twice."""
+"""Defines the control Raft group's commands and queries about the federation, the set of cooperating regions.
+
+Names on the wire call the federation's config the "charter". An account is the replicated state of a user, access key
+or bucket. Each command is safe to send twice.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +19,7 @@ MERGE_BUCKETS_VERSION = 19
 
 @frozen
 class LearnCharter:
-    """Stores a decided federation config, unless a later revision is stored.
+    """Stores a federation config on which the regions have agreed through Paxos, unless a later revision is stored.
 
     The first config starts the replication of users, keys and buckets, except in a witness region. Fails with Conflict
     federation.other.

@@ -1,6 +1,6 @@
-"""Stores the federation config, and this region's Paxos votes on the next config.
+"""Stores the config of the federation (the set of cooperating regions), and this region's votes on the next config.
 
-The regions agree on each config through Paxos. Each region's control group is an acceptor, and
+The regions agree on each config through Paxos. Each region's control Raft group is an acceptor, and
 `dwd.regions.membership.config_paxos` is the proposer. Commands treat the config ("charter" on the wire) as opaque
 bytes.
 """

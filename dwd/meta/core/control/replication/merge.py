@@ -1,7 +1,8 @@
-"""Merges another region's replicated state (accounts) into ours, and updates the user, key and bucket rows.
+"""Merges an account from another region into this region's copy, and updates the user, key and bucket tables to match.
 
-Accounts may arrive in any order. An access key stays disabled until its user arrives. If a bucket's owner has not
-arrived, or was deleted in another region, the owner is stored as a disabled user.
+An account is a CRDT map that holds the replicated state of one user, access key or bucket. Accounts may arrive in any
+order. An access key stays disabled until its user arrives. If a bucket's owner has not arrived, or was deleted in
+another region, the owner is stored as a disabled user.
 
 This module does not delete buckets, because that involves their shards. `dwd.regions.accounts` deletes them.
 """
@@ -169,11 +170,11 @@ def _make_bucket(control: Control, bucket: Account, command: MergeAccount, at: A
 
 
 def update_bucket_row(control: Control, bucket: Account, at: At) -> None:
-    """Updates a bucket's documents and settings to match its account.
+    """Updates a bucket's configuration documents and settings to match its account.
 
-    The latest of concurrent documents wins. Object lock wins over a concurrent suspension of versioning.
-
-    From version 19 on, classifications are merged entry by entry.
+    The latest of concurrent documents wins. Object lock wins over a concurrent suspension of versioning. The
+    classification document is an exception if protections are replicated: each label, retention and hold in it is then
+    merged separately.
     """
     tx, name, before = control.tx, bucket.name, control.tx.changes()
     wanted = {
