@@ -29,7 +29,8 @@ class Credentials(Protocol):
     async def find(self, access_key: str) -> Credential | None:
         """Returns an access key's credential, or None if it is unknown or disabled.
 
-        Raises Unauthenticated if it has expired, or Unavailable if the local control state is too stale.
+        Raises Unauthenticated if the key has expired, or Unavailable if this node's copy of the cluster state is too
+        stale.
         """
         ...
 

@@ -1,7 +1,7 @@
 """Reads and changes a bucket's policy, ACL, object ownership and public access block.
 
-The control group stores each of these as a separate document of the bucket. A change is visible on this node when the
-call returns, and on other nodes once it replicates.
+Each of these is a separate configuration document of the bucket, which the control Raft group stores. A change is
+visible on this node when the call returns, and on other nodes once it replicates.
 """
 
 from __future__ import annotations
@@ -71,7 +71,8 @@ async def _can_unblock(context: Context, caller: Caller, bucket: str, *, deadlin
     """Returns whether storing a public policy may turn off the bucket's default public access block.
 
     This is allowed only for MinIO-compatible buckets, because MinIO has no such block. The block stays if it was set
-    explicitly, or if a compliance framework or a Deny protects it.
+    explicitly, or if a compliance framework is enabled for the bucket. It also stays if a policy denies the caller the
+    right to change it.
     """
     if BLOCK in context.rules.documents(bucket) or not context.rules.is_minio_compatible(bucket):
         return False
@@ -158,7 +159,8 @@ async def _require_policy_access(
 ) -> None:
     """Authorizes an action on the bucket policy.
 
-    The owner and administrators bypass that policy, even if it locks them out or is unreadable.
+    The owner and administrators are allowed without a check, unless they have policies of their own. They can therefore
+    replace a bucket policy that locks them out or is unreadable.
     """
     row = await bucket_row(context, bucket, deadline=deadline)
     require_expected_owner(caller, row)

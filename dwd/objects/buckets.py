@@ -122,10 +122,11 @@ def _authorize_initial_settings(
 
 
 def _choose_owner(context: Context, caller: Caller) -> str:
-    """Returns the user who will own a new bucket.
+    """Returns the user who will own a new bucket, which is normally the caller.
 
-    This is normally the caller. Roles, and users imported from MinIO, have only the rights of their policies, so their
-    buckets belong to the shared STS_USER. An administrator can still name a MinIO user as the owner.
+    Roles, and users imported from MinIO, must have only the rights that their policies grant. Owning a bucket would
+    give them more, so their buckets belong to the shared user STS_USER. An administrator can still name a MinIO user as
+    the owner.
     """
     attributes = context.meta.view.iam_attributes(Entity.USER, caller.user)
     is_from_minio = MINIO_USER in attributes and NO_NEW_BUCKETS in attributes and not caller.admin
@@ -252,9 +253,10 @@ async def require_writable(context: Context, caller: Caller, name: str, prefix: 
 async def build_access_documents(
     context: Context, owner: str, ownership: Ownership | None, wish: AclSpec | None, *, deadline: float
 ) -> dict[str, bytes]:
-    """Returns a new bucket's access documents by kind. `wish` is the requested ACL.
+    """Returns a new bucket's encoded ACL, ownership and public access block, by document type, omitting defaults.
 
-    Raises InvalidArgument objects.acl_in_the_way or objects.acl_blocked, or the errors of `resolve_requested_acl`.
+    `wish` is the requested ACL. Raises InvalidArgument objects.acl_in_the_way or objects.acl_blocked, or the errors of
+    `resolve_requested_acl`.
     """
     classic = CLASSIC_BUCKETS.effective_value(context.meta.view.topology())
     documents: dict[str, bytes] = {}

@@ -4,8 +4,9 @@ If a bucket's data classes require retention or a hold, the bucket has object lo
 and overwrites and plain deletes destroy nothing. Client requests, lifecycle rules and bulk deletion all consult this
 module before they delete a version permanently.
 
-Invariant: once a change to the classification is acknowledged, shards refuse every command that was built before the
-change. A node that has not yet seen a new hold therefore cannot delete a version under that hold.
+Invariant: once a change to these rules (the classification) is acknowledged, the metadata shards refuse every write
+that was built before the change. A node that has not yet seen a new hold therefore cannot delete a version under that
+hold.
 """
 
 from __future__ import annotations
@@ -31,9 +32,9 @@ def rules_changed_error(bucket: str) -> Unavailable:
 
 
 def classification_of(view: ControlView, bucket: BucketRow) -> Classification:
-    """Returns the bucket's data classification from the local control state.
+    """Returns the bucket's data classification, from this node's copy of the cluster state.
 
-    Raises Unavailable if that state is older than the row `bucket`.
+    Raises Unavailable if that copy has an older record of the bucket than `bucket`.
     """
     local_row = view.bucket(bucket.name)
     if local_row is None or local_row.epoch < bucket.epoch:

@@ -6,8 +6,8 @@ costs only one lookup of the cached federation config.
 Reads and conditional writes also check whether a backup is being restored. If so, versions that are not restored yet
 are read from the backup.
 
-Invariant: `end_write` is called after the commit, and outside of `Upload.commit_or_discard`. If it were inside, its
-failure could discard the blocks of an object that is already committed.
+Invariant: `end_write` is called after the commit, and outside of `Upload.commit_or_discard`, which discards an upload's
+blocks on failure. A failure of `end_write` inside it could discard the blocks of an object that is already committed.
 """
 
 from __future__ import annotations
@@ -81,8 +81,8 @@ async def begin_write(
     errors of `require_region_can_serve` and `OtherRegions`, before anything is written.
 
     Set `blind` if the write does not depend on the key's current contents. For other writes, the version that a read
-    would see is first copied into this region. Without that, a deletion could find nothing to delete, and the object
-    would arrive afterwards.
+    would see is first copied into this region. Without that, a deletion could find nothing to delete, and replication
+    would deliver the object afterward.
     """
     restores = None if blind else context.restores.running()
     if restores and (remote := await restores.find(row, key, version, deadline=deadline)):

@@ -70,7 +70,10 @@ async def with_validation(
 async def validate_copy(
     context: Context, row: BucketRow, key: str, headers: ObjectHeaders, size: int, *, deadline: float
 ) -> bool:
-    """Checks a copy's metadata, and returns whether its bytes must pass through `with_validation` too."""
+    """Validates the key, headers and size of an object that CopyObject will create.
+
+    Returns whether its bytes must pass through `with_validation` too.
+    """
     needs_screening = screen_new_object(context, row.name, key, headers)
     validator = await load_validator(context, row, deadline=deadline)
     if validator is None:

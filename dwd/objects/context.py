@@ -1,4 +1,4 @@
-"""Provides the shared dependencies of object operations, and their common lookups and proposals."""
+"""Provides the dependencies that object operations share, and helpers to look up buckets and commit metadata."""
 
 from __future__ import annotations
 
@@ -93,9 +93,10 @@ class ValidatorCache:
 class Context:
     """The dependencies that all object operations on a node share.
 
-    `inline_bytes_max` is the size of the largest object stored inside its command. `hashing` computes large digests off
-    the event loop, and `tasks` owns read-ahead tasks. `budgets` limits the memory of blocks in flight. `rules` caches
-    bucket access rules, `validators` caches content rules, and `quotas` limits what can be stored.
+    `inline_bytes_max` is the size of the largest object that is stored in the metadata instead of in blocks. `hashing`
+    computes large digests off the event loop, and `tasks` owns read-ahead tasks. `budgets` limits the memory of blocks
+    in flight. `rules` caches bucket access rules, `validators` caches content rules, and `quotas` limits what can be
+    stored.
     """
 
     meta: MetaClient
@@ -126,8 +127,8 @@ class Context:
 async def bucket_row(context: Context, bucket: str, *, deadline: float) -> BucketRow:
     """Returns the bucket's row without authorization. Raises NotFound objects.no_such_bucket.
 
-    Answers from the local control state. For an unknown bucket it asks the control group, so that a bucket just created
-    through another node is found.
+    It looks in this node's replica of the control Raft group. If the bucket is not there, it queries the group itself,
+    so that a bucket just created through another node is found.
     """
     row = context.meta.view.bucket(bucket)
     if row is None or row.state is not BucketState.ACTIVE:
@@ -168,10 +169,11 @@ async def propose(
     deadline: float,
     once: Once | None = None,
 ) -> Receipt:
-    """Proposes the command that `make` builds from the bucket's row. Retries if the shard knows a newer row.
+    """Commits the command that `make` builds from the bucket's row, on the metadata shard of the command's key.
 
-    If the bucket's storage policy changed during the write, the blocks already written are still accepted. They are
-    marked to be re-encoded under the new policy later.
+    If the shard reports that the row is outdated, the row is read again and the command is rebuilt. If the bucket's
+    storage policy changed during the write, the blocks already written are still accepted. They are marked to be
+    re-encoded under the new policy later.
     """
     written_under = row
     for _ in range(BUCKET_LOOKS_MAX):
@@ -234,7 +236,7 @@ def policy_for(context: Context, row: BucketRow, storage_class: str) -> Policy:
 
 
 def lock_for(context: Context, row: BucketRow, key: str, headers: ObjectHeaders) -> Lock:
-    """Returns the lock for a new version. An imported version gets no default retention.
+    """Returns the object lock for a new version. A version imported from another store gets no default retention.
 
     Raises InvalidArgument objects.bucket_without_lock.
     """
@@ -322,8 +324,9 @@ def require_object(answer: ObjectAnswer, bucket: str, key: str, version: str = "
 def build_notification_origin(meta: MetaClient, row: BucketRow) -> RequestOrigin | None:
     """Returns the request details to include in event notifications.
 
-    Returns None for internal work, and for buckets without notification rules. Adding rules raises the bucket's epoch.
-    If `row` has a newer epoch than this node's control state, the bucket is therefore assumed to have rules.
+    Returns None for internal work, and for buckets without notification rules. Adding rules increments the bucket's
+    `epoch`. If `row` has a higher epoch than this node's own record of the bucket, this node may not have seen new
+    rules yet. The bucket is then assumed to have rules.
     """
     view = meta.view
     if KIND not in view.documents(row.name) and (local_row := view.bucket(row.name)) and local_row.epoch >= row.epoch:

@@ -1,7 +1,7 @@
 """Copies objects and parts.
 
-If the source and the copy are in the same bucket and shard, and have the same encryption, they share their blocks. For
-small objects and all other copies, the data is written again.
+A copy shares the blocks of its source if both have the same bucket, metadata shard and encryption. For small objects
+and all other copies, the data is written again.
 
 A copied part can refer to byte ranges of its source's blocks, so that no byte is written (ADR 0053).
 """
@@ -94,11 +94,11 @@ async def copy(
     acl: AclSpec | None = None,
     deadline: float,
 ) -> ObjectInfo:
-    """Copies an object. The copy keeps the source's checksum algorithm by default. Computing a new checksum rewrites
-    the data.
+    """Copies an object.
 
-    Raises NotFound objects.no_such_key, Conflict objects.precondition_failed or InvalidArgument objects.too_large. An
-    invalid key also raises InvalidArgument.
+    The copy keeps the source's checksum algorithm by default. If a new checksum must be computed, the data is written
+    again. Raises NotFound objects.no_such_key, Conflict objects.precondition_failed or InvalidArgument
+    objects.too_large. An invalid key also raises InvalidArgument.
     """
     NEW_KEY.check(key)
     reader = await open_object(
@@ -222,9 +222,10 @@ async def share_part(
 ) -> PartInfo | None:
     """Creates a part that shares the blocks of a range that passed `can_share_blocks`. Raises as `put_part` does.
 
-    Returns None if the bytes must be copied instead. That is so if the upload is encrypted, is scanned for sensitive
-    data, or has a storage class or checksum. It is also so if the source has changed, or the shard does not support
-    extents yet.
+    Returns None if the bytes must be copied instead, which happens in these cases:
+    * The upload is encrypted, is scanned for sensitive data, or has a storage class or checksum.
+    * The source has changed, or is now in another shard.
+    * The shard does not support references to byte ranges of blocks yet.
     """
     row, upload = await prepare_part_upload(
         context, caller, source.info.bucket, key, upload_id, number, deadline=deadline
@@ -307,7 +308,7 @@ async def _share(
     *,
     deadline: float,
 ) -> ObjectInfo | None:
-    """Commits a copy that shares the source's blocks. Returns None if a split has separated the two keys."""
+    """Commits a copy that shares the source's blocks. Returns None if a shard split has separated the two keys."""
     encoded = encode_stored_headers(context, headers)
     condition, info = shard_precondition(precondition), reader.info
     sealing = reader.unsealer.key_envelope_for(key)

@@ -1,4 +1,4 @@
-"""Finds access keys and sessions in the local control state: authentication never leaves the node."""
+"""Looks up access keys and sessions in this node's replica of the control Raft group, without a network call."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ OPENED_MAX = 10_000
 _UNDATED_SESSION_MS = 12 * 3_600_000
 """The lifetime assumed for session tokens of release 1.2, which do not record when they were issued.
 
-The maximum lifetime gives the earliest possible issue time. A policy that denies old tokens therefore also applies to
-these tokens.
+The issue time is estimated as the expiry time minus this value, the maximum lifetime. A token then never looks newer
+than it is, so a policy that denies old tokens also applies to these tokens.
 """
 _USERS = (Part.USERS,)
 

@@ -1,7 +1,8 @@
 """Retains the encryption keys of deleted buckets, so that a continuous backup can still read their last changes.
 
-Each key is stored in the secret field of a control group record. A rotation of the cluster keyring re-encrypts all such
-fields, so the key stays readable. `dwd.features.backup.capture.deleted_buckets` decides how long the keys are retained.
+Each key is stored in the secret field of a record in the control Raft group. A rotation of the cluster keyring
+re-encrypts all such fields, so the key stays readable. `dwd.features.backup.capture.deleted_buckets` decides how long
+the keys are retained.
 """
 
 from __future__ import annotations
@@ -49,10 +50,10 @@ class DeletedKeys:
             await self.records.put(name, DeletedKey(bucket=row.name, through=through), secret=key)
 
     def rows(self, bucket: str, changed: int = 0) -> Iterator[BucketRow]:
-        """Yields the retained keys of `bucket`, each wrapped in a placeholder bucket row.
+        """Yields the retained keys of `bucket`, each wrapped in a placeholder `BucketRow`.
 
-        Only keys that a change made at timestamp `changed` may need are included. They are read from the local control
-        state.
+        Only keys that a change made at timestamp `changed` may need are included. They are read from this node's
+        replica of the control group.
         """
         view, folder = self._meta.view, f"{KIND}/{bucket}/"
         first = folder + zero_padded_name(changed)

@@ -1,4 +1,8 @@
-"""Reads and writes a bucket's configuration documents, such as its versioning, CORS and lifecycle settings."""
+"""Reads and writes a bucket's configuration, such as its versioning, CORS and lifecycle settings.
+
+Each setting is one document, and its `kind` says which setting it is. The documents are stored in the control group,
+which is the Raft group for cluster-wide state.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +35,7 @@ MIGRATION = "migration"
 """The document kind that records the progress of `dwctl migrate` on a bucket. Only the admin API exposes it."""
 WEBSITE_VERSION = 19
 _SINCE = {RULES: RULES_VERSION, CLASSIFICATION: CLASSIFICATION_VERSION, "website": WEBSITE_VERSION}
-"""The minimum control group version for each document kind that older nodes would ignore."""
+"""The version that the control group must have before each of these kinds is stored. Older nodes would ignore them."""
 _REPLACES_VERSION = 17
 FENCED = frozenset({VERSIONING, OBJECT_LOCK, RULES, CLASSIFICATION, NOTIFICATION})
 """The document kinds that affect object writes.
@@ -90,7 +94,7 @@ async def read_document_time(context: Context, bucket: str, kind: str, *, deadli
 
 
 def cached_document(context: Context, bucket: str, kind: str) -> bytes:
-    """Reads the document from the local control state. Raises Unavailable if there is no such state."""
+    """Reads the document from this node's replica of the control group. Raises Unavailable if it has none yet."""
     return context.meta.view.documents(bucket).get(kind, b"")
 
 
@@ -117,7 +121,7 @@ async def set_document(
 async def store_document(
     context: Context, bucket: str, kind: str, document: bytes, *, replaces: bytes | None = None, deadline: float
 ) -> None:
-    """Stores the document without an access check. On return, the local control state has it."""
+    """Stores the document without an access check, and waits until this node's replica of the control group has it."""
     require_control_version(context, _SINCE.get(kind, DOCUMENTS_VERSION))
     if kind == NOTIFICATION and context.meta.version(CONTROL_GROUP) < OUTBOX_VERSION:
         _require_feed_events(document)
@@ -171,6 +175,6 @@ async def set_versioning(
 
 
 def require_control_version(context: Context, version: int) -> None:
-    """Raises Unavailable until the control group's active version reaches `version`."""
+    """Raises Unavailable unless the control group has been upgraded to `version` or later."""
     if context.meta.version(CONTROL_GROUP) < version:
         raise upgrade_pending_error()

@@ -15,9 +15,9 @@ from contextvars import ContextVar
 from dwd.base.units import KIB, MIB
 
 PACED_BYTES_MIN = 64 * KIB
-"""The smallest fetch of a paced download. It equals one page of a fragment, and one encrypted record."""
+"""The smallest fetch of a paced download. It equals the page size of stored fragments, and the unit of encryption."""
 PACED_BYTES_MAX = 256 * KIB
-"""The largest fetch of a paced download. It equals one compressed frame."""
+"""The largest fetch of a paced download. It equals the amount of data that is compressed as one unit."""
 FAST_BYTES_PER_SECOND = MIB
 
 
@@ -79,7 +79,7 @@ def current_pace() -> DownloadPace | None:
 
 
 def claim_pace() -> DownloadPace | None:
-    """Returns the pace to the first reader that asks. Other tasks that inherit the context get None."""
+    """Returns the current task's `DownloadPace` to the first reader that asks for it, and None to later ones."""
     pace = _PACE.get()
     if pace is None or pace.has_reader:
         return None

@@ -12,7 +12,7 @@ class EncryptionMode(Enum):
     """Says who holds the key that wraps an object's data key."""
 
     NONE = "none"
-    """Blocks are stored unencrypted. Inline data is still encrypted."""
+    """Blocks are stored unencrypted. Small objects that are stored inline in the metadata are still encrypted."""
     CLUSTER = "cluster"
     """The cluster uses the bucket's key (SSE-S3)."""
     NAMED_KEY = "named-key"

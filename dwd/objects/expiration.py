@@ -10,8 +10,9 @@ from dwd.objects.values import ObjectInfo
 
 
 def compute_expiry(context: Context, info: ObjectInfo) -> Due | None:
-    """Returns when the object expires. It uses this node's copy of the rules, which may be slightly stale, so that the
-    response header costs no round trip.
+    """Returns when the bucket's lifecycle rules will expire the object, or None.
+
+    It uses this node's copy of the rules, which may be slightly stale, so that the response header costs no round trip.
     """
     document = context.meta.view.documents(info.bucket).get(LIFECYCLE, b"")
     if not document:

@@ -40,7 +40,7 @@ async def resolve_requested_acl(
 
 
 async def is_user(context: Context, name: str, *, deadline: float) -> bool:
-    """Returns whether the user exists. Asks the control group if the local state has no such user."""
+    """Returns whether the user exists. Queries the control Raft group if this node's replica has no such user."""
     if context.meta.view.user(name) is not None:
         return True
     return (await context.meta.read(GetUser(name=name), deadline=deadline)).user is not None

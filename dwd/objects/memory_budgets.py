@@ -29,17 +29,15 @@ HELD_BYTES_MAX = 96 * MIB
 NARROW_BYTES = 128 * KIB
 """The bytes that a download may fetch without reserving memory. Slow clients therefore cost little and block nobody."""
 SPARE_SHARE = 8
-"""The divisor for a download's minimum share of memory.
-
-A download may always use an eighth of the free budget, however many other downloads there are.
-"""
+"""A download may always use the free download memory divided by this number, however many other downloads run."""
 WAIT_SECONDS_MAX = 0.1
 """The longest wait for memory. After that, a download fetches only NARROW_BYTES."""
 SHARED_LISTS_MAX = 32
 TIER_FIRST_BYTES = 512 * KIB
 TIER_SPAN_SECONDS = 4.0
-"""The target duration of one read from a remote tier. Reads are sized to meet it, because the client gets no data
-during a read.
+"""The target duration of one read from a remote storage tier.
+
+Reads are sized to meet it, because the client gets no data until a read has finished.
 """
 
 
@@ -96,8 +94,8 @@ class DownloadBudget:
     def span_bytes(self) -> int:
         """Returns how many bytes a download should fetch next.
 
-        The size is a power of two between NARROW_BYTES and a block. Reads that are aligned to it therefore lie inside
-        fragments.
+        The size is a power of two between NARROW_BYTES and the block size, so that aligned reads match fragment
+        boundaries.
         """
         share = max(self.budget.limit // max(1, self.downloads - len(self.slow)), self.budget.free // SPARE_SHARE)
         return 1 << max(NARROW_BYTES, min(share, BLOCK_BYTES)).bit_length() - 1

@@ -52,5 +52,8 @@ async def _find_by_id(meta: MetaClient, placed: PlacedBlock, deadline: float) ->
 
 
 def _describe_extent(placed: PlacedBlock) -> tuple[int, ...]:
-    """Returns the fields that block offsets depend on. Another region may split the same version differently."""
+    """Returns the fields that must be equal for two blocks to hold the same range of an object.
+
+    They are compared because another region may divide the same object version into different blocks.
+    """
     return placed.offset, placed.start, placed.content.length, placed.content.packing

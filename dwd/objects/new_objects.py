@@ -105,7 +105,7 @@ async def _apply_ownership(
 def _choose_owner(caller: Caller, rules: BucketRules, acl: AclSpec | None) -> str:
     """Returns the new object's owner.
 
-    Objects that roles and anonymous callers write belong to the bucket's owner, so that someone can use them.
+    An object written by a role or an anonymous caller belongs to the bucket's owner, so that a real user can access it.
     """
     is_transferred = (
         rules.ownership is Ownership.PREFERRED and acl is not None and is_owner_full_control(acl, rules.owner)

@@ -10,7 +10,7 @@ from dwd.base.regions import Federation, Region
 from dwd.meta.view import ControlView
 
 BEHIND = "region-behind"
-"""The kind of control group record which says that this region must catch up with a peer cluster."""
+"""The type of the record, stored in the control Raft group, that says this region must catch up with a peer."""
 
 
 def old_disks_error(own: Region, peer: Region) -> Unavailable:

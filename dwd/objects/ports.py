@@ -152,7 +152,7 @@ class Objects(Uploads, Protocol):
         ...
 
     def known_document(self, bucket: str, kind: str) -> bytes:
-        """Returns this node's copy of a document, without an access check. It may be slightly stale."""
+        """Returns this node's possibly stale copy of a bucket configuration document, without an access check."""
         ...
 
     async def set_document(

@@ -1,6 +1,6 @@
-"""Implements PutObject. An object exists once its metadata command commits.
+"""Implements PutObject. An object exists once the Raft command that carries its metadata has committed.
 
-Small objects are stored inline in the command. Large ones are first written to blocks.
+A small object's data is stored inline, in that command. A large object's data is first written to blocks.
 """
 
 from __future__ import annotations

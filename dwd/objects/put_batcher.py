@@ -32,9 +32,7 @@ from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.tasks import Tasks
 
 WAIT_SECONDS_MAX = 0.05
-"""The longest time that a batch waits for the previous write. The wait is limited because that write may hang on a
-device.
-"""
+"""The longest time that a batch waits for the previous write, which may be stuck on a hung device."""
 
 _BUNDLES = metrics.counter(
     "dwd.objects.bundles",
@@ -110,7 +108,7 @@ class PutBatcher:
             self._on_batch_written(batch_key)
 
     def release_entry(self, seat: BatchEntry) -> None:
-        """Records that no command will ever refer to the entry. Releasing the last entry discards the block."""
+        """Records that no metadata will ever refer to the entry. Releasing the last entry discards the shared block."""
         seat.taken.discard(seat.start)
         if not seat.taken:
             self._blocks.discard((seat.stored,))

@@ -1,19 +1,20 @@
 """Enforces bucket and user quotas by computing how much a write may still store.
 
-The shard that takes the write knows its own usage of the bucket exactly (dwd.meta.core.shard.quotas). Usage in other
-shards and in the owner's other buckets is cached here. Concurrent writes to several shards or buckets can therefore
-exceed a quota until the cache is refreshed.
+The metadata shard that takes the write knows its own usage of the bucket exactly (dwd.meta.core.shard.quotas). Usage in
+other shards and in the owner's other buckets is cached here. Concurrent writes to several shards or buckets can
+therefore exceed a quota until the cache is refreshed.
 
 The parts of a multipart upload count toward the quota only once the upload is completed. Otherwise an upload could not
 replace an object of the same size in a full bucket. Incomplete uploads have an additional allowance, equal to the
 quota.
 
-A quota can also span all regions of a federation. It then counts each object once, wherever it is stored. It limits
-client writes but never replication. Two regions may fill the quota concurrently, and must still be able to exchange
-their objects.
+A quota can also span a federation, which is a set of clusters (regions) that replicate to each other. It then counts
+each object once, wherever it is stored. It limits client writes but never replication. Two regions may fill the quota
+concurrently, and must still be able to exchange their objects.
 
-A conflict record keeps the version that lost a conflict between regions. These records also count only when a client
-writes. They must not block replication, or the write that resolves the conflict and frees them.
+When two regions write the same key concurrently, a conflict record keeps the version that lost. These records count
+toward the quota of a client's write. They do not count for replication, or for the write that resolves the conflict and
+frees them.
 """
 
 from __future__ import annotations
@@ -36,9 +37,7 @@ from dwd.meta.usage import conflict_bytes_in, group_buckets_by_shard, list_user_
 
 FRESH_SECONDS = 1.0
 LOOK_SECONDS = 5.0
-"""The timeout of a usage refresh. A write waits for the refresh, so this limits the delay that a leaderless shard
-causes.
-"""
+"""The timeout of a usage refresh. A write waits for the refresh, which can hang while a shard has no leader."""
 OLD_SECONDS = 60.0
 """How long past its expiry a cached usage value may be served while it is being refreshed."""
 REST_SHARE = 10.0
@@ -87,7 +86,10 @@ class Quotas:
     async def compute_shard_limit(
         self, row: BucketRow, key: str, *, replica: bool = False, resolving: bool = False, deadline: float
     ) -> Room | None:
-        """Returns the bucket's size limit in the key's shard, or None if no quota applies."""
+        """Returns how much the bucket may store in the key's shard, or None if no quota applies.
+
+        The limit is the quota minus the usage in other shards and buckets.
+        """
         view, budgets = self._meta.view, list[Room]()
         federal = not replica and view.federation() is not None
         with_conflicts = federal and not resolving

@@ -6,9 +6,9 @@ budget (`dwd.objects.memory_budgets`), so spans shrink as readers are added. If 
 one small span at a time. While a reader waits for a hung device, other readers may use its reserved memory.
 
 Each step has a deadline but the whole read has none, so slow clients can read large objects. Transient failures are
-retried, because a partly sent response cannot be replaced by an error. Nothing is sent before the first block, so that
-block fails at once if its nodes are known to be down. The location of an unreadable block is looked up again, because
-repair or a change of storage profile may have moved the block during the read.
+retried, because a partly sent response cannot be replaced by an error. An error can still be sent at the first block,
+so that block fails at once if its nodes are known to be down. The location of an unreadable block is looked up again,
+because repair or re-encoding may have moved the block during the read.
 """
 
 from __future__ import annotations
@@ -64,11 +64,12 @@ AGAIN_SECONDS_MIN = 0.05
 AGAIN_SECONDS_MAX = 1.0
 """The longest backoff between attempts to read a block. The backoff starts at the minimum and doubles."""
 UNPACK_INLINE_BYTES_MAX = 64 * KIB + 16
-"""The most data that is decoded on the event loop: one encrypted record. Passing so little to a thread would cost more
-than decoding it.
+"""The most data that is decrypted or decompressed on the event loop. It is one unit of encryption, with its tag.
+
+Passing so little to a thread would cost more than decoding it.
 """
 BLOCKS_PER_LOOK = 1_000
-"""Block rows fetched with the object row. An object of up to 4 GiB needs no second lookup."""
+"""How many block locations one metadata lookup returns. An object of up to about 4 GB needs no second lookup."""
 
 
 async def head(
@@ -147,7 +148,7 @@ async def open_object(
 
 
 class Reader:
-    """An opened object. `chunks` yields verified bytes of `range` in order, and pins their blocks meanwhile."""
+    """An opened object. `chunks` yields the verified bytes of `range`, and pins their blocks against deletion."""
 
     _last_moved: PlacedBlock | None = None
     """The new location of the last moved block, cached so that its later spans need no lookup."""

@@ -24,15 +24,14 @@ from dwd.runtime.request_window import RequestWindow
 from dwd.runtime.tasks import Tasks
 
 SLOW_CROWD = 8
-"""The threshold of active slow downloads. Once it is reached, a new download uses small fetches until its client proves
-fast.
-"""
+"""Once this many slow downloads are active, a new download uses small fetches until its client proves fast."""
 TIERED_BYTES = MIB
-"""The span size for paced reads from a remote tier if memory allows. Each span costs a billed request."""
-REMOTE_KEPT_BYTES = 512 * KIB
-"""The bytes kept of a block from another region or a backup when memory is short. The rest of the block is fetched
-again later.
+"""The span size for a slow client's reads from a remote storage tier, if memory allows.
+
+It is larger than for local reads, because each span costs a billed request.
 """
+REMOTE_KEPT_BYTES = 512 * KIB
+"""How much of a block from another region or a backup is kept if memory is short. The rest is fetched again."""
 REMOTE_SPANS_MAX = 8
 """The blocks that one download may have in flight from a remote tier, another region or a backup."""
 
@@ -94,13 +93,13 @@ class SpanQueue:
         return not (self._pace and self._pace.span_bytes) and self._held.may_read_ahead()
 
     def may_prefetch_more(self) -> bool:
-        """Returns whether a remote tier's request window and the free memory allow one more span in flight."""
+        """Returns whether the limit on concurrent remote reads and the free memory allow one more span in flight."""
         return self._window is not None and len(self.spans) < self._window.size and self._held.has_spare(BLOCK_BYTES)
 
     def finish_first(self) -> None:
         """Releases the first span after it has been consumed.
 
-        Only this method grows the prefetch window, so a stalled client holds little memory.
+        Only this method raises the number of spans that may be prefetched, so a stalled client holds little memory.
         """
         span = self.spans.popleft()
         span.end()
@@ -165,9 +164,10 @@ class SpanQueue:
 async def read_remote_spans(
     source: RemoteSource, wanted: ByteRange, unsealer: Unsealer, held: DownloadBudget
 ) -> AsyncGenerator[list[Buffer], None]:
-    """Yields the bytes of a version in another region or a backup.
+    """Yields the bytes of an object version that is in another region or a backup.
 
-    Each block is requested separately, so that the source's budget is never held during a wait for the client.
+    Each block is requested separately, so that `source` holds no reserved memory while the download waits for the
+    client.
     """
     position, pace = wanted.start, claim_pace()
     async with aclosing(_RemoteBlocks(source, wanted.end, unsealer, held, pace)) as blocks:

@@ -26,12 +26,15 @@ It is shorter than client timeouts. Client retries cover the rest of the minute 
 """
 LOOK_SECONDS = 0.05
 GATE_SECONDS = 0.25
-"""The delay between write attempts on a shard that is still closed after the federation config opened the region."""
+"""The delay between write attempts while the region has reopened, but the key's metadata shard still refuses."""
 
 
 @frozen(kw_only=False)
 class RegionGate:
-    """Admits writes to this region. In a federation, any method may raise Unavailable geo.region_closed."""
+    """Admits writes to this region. If other regions exist, any method may raise Unavailable geo.region_closed.
+
+    `lease` is this region's time-limited right to acknowledge writes.
+    """
 
     view: ControlView
     clock: Clock

@@ -31,17 +31,19 @@ P = TypeVar("P")
 Change = Draftable | DeleteSeen | VersionCommand
 """The commands by which clients change an object."""
 DRAFTED_FIELD = "drafted"
-"""The name of an error field. If present, a pending write to a strong bucket owns the blocks, and the writer must not
-discard them.
+"""The name of an error field that tells a writer not to discard the blocks that it has written.
+
+The field is present if the blocks belong to a write that is still pending in a strongly consistent bucket.
 """
 STARTING = "this node has not yet checked with the other regions whether its disks are outdated"
 BORROWED = LogIndex(0)
-"""The placeholder log index of a row that was read from another region."""
+"""The log index given to an object's metadata that was read from another region, and is in no local Raft log."""
 
 
 class RemoteSource(Protocol):
-    """Reads a version that only another region has. Every method raises Unavailable if that region is unreachable or no
-    longer has the version.
+    """Reads an object version that only another region or a backup has.
+
+    Every method raises Unavailable if that source is unreachable or no longer has the version.
     """
 
     @property
@@ -149,10 +151,10 @@ class OtherRegions(Protocol):
 
 
 class StrongReads(Protocol):
-    """The read barrier for buckets that are linearizable across regions. `pact` is the bucket's consensus
-    configuration.
+    """The read barrier for buckets that are linearizable across regions.
 
-    Its methods raise Busy, and Unavailable geo.no_quorum or geo.bytes_away.
+    `pact` is the bucket's consensus configuration. The methods raise Busy, and Unavailable geo.no_quorum or
+    geo.bytes_away.
     """
 
     async def settle(self, pact: Pact, key: str, *, deadline: float) -> None:
@@ -189,7 +191,7 @@ class StrongWrites(Protocol):
 
 
 class Lease(Protocol):
-    """This region's lease on acknowledging writes, which fences it after a failover."""
+    """This region's time-limited right to acknowledge writes. Its expiry stops a region that was failed over."""
 
     def why_lapsed(self, federation: Federation) -> str:
         """Returns why the lease has lapsed, or an empty string while it is valid."""
@@ -224,7 +226,7 @@ class RegionPorts:
 
 
 def require_port(port: P | None) -> P:
-    """Returns a port of `RegionPorts`. Raises Unavailable if it is unset because the node is still starting."""
+    """Returns `port`, a field of `RegionPorts`. Raises Unavailable if it is unset because the node is starting."""
     if port is None:
         raise Unavailable("geo.starting", "this node has not connected to other regions yet", hint="try again")
     return port

@@ -112,10 +112,11 @@ async def refuse_stale_copies(
 async def require_catch_up_sources(
     context: Context, federation: Federation, before: Replication, after: Replication
 ) -> None:
-    """Checks that a change of replication settings drops no data that another region needs to catch up.
+    """Checks that a change of replication settings drops no data that another region still needs.
 
-    A region on outdated disks can catch up only from regions that hold the bucket. An unreachable region does not block
-    the change, so that a lost region can be removed. Raises SafetyRefused geo.stale_copies.
+    A region that was started from outdated disks can fetch its missing writes only from regions that store the bucket.
+    An unreachable region does not block the change, so that a lost region can be removed. Raises SafetyRefused
+    geo.stale_copies.
     """
     holders = list(filter(before.is_stored_in, federation.charter.members()))
     leaving = [
@@ -157,7 +158,7 @@ def serving_url(context: Context, bucket: str) -> str:
 
 
 def validate_data_regions(federation: Federation, names: Iterable[str]) -> tuple[str, ...]:
-    """Returns the sorted region names. Raises InvalidArgument geo.invalid_region unless all are data regions."""
+    """Returns the sorted region names. Raises InvalidArgument geo.invalid_region for an unknown or witness region."""
     data_regions = [region.name for region in federation.charter.members() if not region.witness]
     sorted_names = tuple(sorted(set(names)))
     for name in sorted_names:

@@ -1,4 +1,7 @@
-"""Tracks presigned URLs that were revoked early. The control group stores only a non-secret hash of each signature."""
+"""Tracks presigned URLs that were revoked before their expiry.
+
+The control Raft group stores a hash of each revoked signature, and never the signature itself.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ def link_id(signature: str) -> str:
 
 
 def is_revoked(view: ControlView, signature: str) -> bool:
-    """Returns whether the presigned URL is revoked, according to the local control state."""
+    """Returns whether the presigned URL is revoked, according to this node's replica of the control group."""
     revoked = view.records(f"{REVOKED_LINKS}/")
     path = f"{REVOKED_LINKS}/{link_id(signature)}" if revoked else ""
     return any(row.path == path for row in revoked)

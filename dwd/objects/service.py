@@ -1,6 +1,6 @@
-"""Binds each object operation to the node's context. Each node builds this service once.
+"""Builds the object API by binding each operation's function to the node's shared dependencies (`Context`).
 
-The bound functions document their own arguments and errors.
+Each node builds this service once. The bound functions document their own arguments and errors.
 """
 
 from __future__ import annotations

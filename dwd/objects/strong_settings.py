@@ -1,7 +1,7 @@
 """Finds settings that a bucket cannot have if it is strongly consistent across regions.
 
-In such a bucket, the regions must agree on every change by consensus. These settings would let one region change
-objects, or keep them from other regions, on its own.
+In such a bucket, the regions must agree on every change by consensus. With these settings, one region could change
+objects on its own, or some regions would not receive all objects.
 """
 
 from __future__ import annotations

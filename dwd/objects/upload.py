@@ -51,11 +51,11 @@ A = TypeVar("A")
 
 WRITES_AHEAD = 2
 STAGE_EVERY_BLOCKS = 32
-"""The most block rows in one command. Earlier blocks are staged: recorded in the shard during the upload."""
+"""The most blocks in one Raft command. Earlier blocks are staged: recorded in the metadata shard during the upload."""
 STAGE_SECONDS = 15.0
-"""How soon written blocks are recorded in the shard, which rejects blocks that are old or use a retired layout."""
+"""How soon written blocks are staged. The shard rejects blocks that are old, or placed by a retired placement table."""
 PARTIAL_BLOCK_SECONDS = 3_600.0
-"""The longest wait before a partial block is written. Slow uploads must keep staging blocks, or look abandoned."""
+"""The longest wait before a partial block is written. An upload that stages no blocks would look abandoned."""
 HASH_INLINE_BYTES_MAX = 64 * 1024
 """The most data that is hashed on the event loop. Passing so little to a thread would cost more than hashing it."""
 _PLAIN = metrics.counter(
@@ -82,7 +82,7 @@ class Stored:
     blocks: list[StoredBlock] = field(default_factory=list)
     member: BundleMember | None = None
     bundle_key: str = ""
-    """If small objects share the block: the object key in the block's `Owner`. `member` is this object's byte range."""
+    """For a block that small objects share, the key recorded as its owner. `member` is this object's range in it."""
 
 
 @frozen(kw_only=False)
@@ -366,9 +366,7 @@ class Upload:
         return await self.commit_or_discard(proposing())
 
     async def discard(self) -> None:
-        """Drops the staged list and discards the other blocks. This is best effort, and shielded from cancellation. The
-        cleanup of abandoned uploads and the orphan sweep collect whatever remains.
-        """
+        """Frees this upload's blocks, on a best-effort basis. Background garbage collection frees whatever remains."""
         blocks = list(self.stored.blocks)
         ended = [task for task in self._writing if task.done() and not task.cancelled()]
         blocks.extend(task.result() for task in ended if task.exception() is None)

@@ -1,7 +1,7 @@
-"""Translates clients' version IDs into the internal ids that shards use.
+"""Translates the version IDs that clients send into the internal ids that the metadata shards use.
 
-A version that was imported from another S3 store keeps its original ID. Events and SQL show its timestamp as its ID
-instead, so clients may use either one.
+A version that was imported from another S3 store keeps its original ID. Event notifications and SQL queries show an ID
+made from its timestamp instead, so clients may use either ID.
 """
 
 from __future__ import annotations

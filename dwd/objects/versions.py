@@ -182,7 +182,10 @@ async def update_headers(
 def _build_update(
     context: Context, caller: Caller, row: ObjectRow, changed: ObjectHeaders, bucket: BucketRow
 ) -> DescribeObject:
-    """Builds the command that replaces the headers. New tags are checked, because they can set the data class."""
+    """Builds the command that replaces the headers.
+
+    New tags are checked first, because tags can determine an object's data class and with it the object's retention.
+    """
     if changed.tags != decode_headers(row.headers).tags:
         classification = classification_of(context.meta.view, bucket)
         require_class_kept(classification, caller, row, changed, context.clock.unix_ms())

@@ -1,4 +1,4 @@
-"""Runs the node's data classification check (`Screen`) on every write path."""
+"""Checks every write for sensitive data, such as card numbers, by calling the node's `Screen`."""
 
 from __future__ import annotations
 

@@ -25,7 +25,7 @@ from dwd.runtime.os_files import OsFiles
 @frozen
 class Migrated:
     version: int
-    """The cluster's active format version, as recorded in the node's data directory."""
+    """The cluster version that is in effect, as recorded in the node's data directory."""
     runs: list[Run]
     notes: list[str]
     applied: list[Applied]

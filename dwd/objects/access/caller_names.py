@@ -45,8 +45,8 @@ def compile_match(key: str, given: tuple[str, ...], compile_values: Compile, *, 
 def add_role_ids(texts: tuple[str, ...]) -> tuple[str, ...]:
     """Returns the policy values, plus an extra copy of each value that uses ${aws:userid}.
 
-    In the copy, the variable expands to `role/ROLE` for a role session. This keeps restrictions that were written for
-    release 1.2 in effect.
+    In the copy, the variable expands to `role/ROLE` for a role session. Restrictions written for release 1.2 expect
+    that form, and the copy keeps them in effect.
     """
     return (*texts, *(_USER_ID.sub("${aws:PrincipalAccount", text) for text in texts if _USER_ID.search(text)))
 

@@ -27,10 +27,10 @@ from dwd.objects.access.texts import Match, compile_matcher
 from dwd.objects.access.values import read_address, read_date, read_network, read_number
 
 GROUPS, GROUPS_KEPT_FOR = "jwt:groups", "groups-kept-for"
-"""The names of the condition key for a session's groups, and of the claim that marks those groups as incomplete.
+"""GROUPS is the condition key for a session's groups. GROUPS_KEPT_FOR is the claim that marks them as incomplete.
 
-A session omits groups that do not fit into it. The claim then lists the digests of the policy conditions that can still
-be evaluated with the remaining groups.
+A session token has limited space, so it may omit some of the user's groups. The claim then lists the digests of the
+policy conditions that can still be evaluated with the remaining groups.
 """
 _ARN_PARTS = 6
 _ARN = re.compile(r"((?>\$\{[^{}]*+\}|[^:])*+):" * (_ARN_PARTS - 1) + "(.*)", re.DOTALL)

@@ -1,7 +1,8 @@
 """Parses a JSON policy document into statements, and reports mistakes with the same errors as AWS.
 
-Ineffective statements are refused: an action that fits none of the resources, or a condition that no request can meet.
-An identity policy may also allow actions of other services, which grants nothing.
+A statement that could never take effect is refused. That is so if an action fits none of the resources, or does not
+support a condition's key. The exception is an Allow in an identity policy. It may even name actions of other AWS
+services, which grants nothing.
 
 Source: AWS IAM "Grammar of the IAM JSON policy language"; S3 "Policies and permissions in Amazon S3" (20 KB).
 """

@@ -52,7 +52,7 @@ NO_FACTS = RequestFacts()
 """The empty request attributes that the cluster's internal requests use."""
 
 Said = Mapping[str, tuple[str, ...]]
-"""Maps lowercase condition keys to extra values that do not come from the request line or headers."""
+"""Condition key values that an operation supplies itself, such as those from a request body. Keys are lowercase."""
 NOTHING_SAID: Said = MappingProxyType({})
 NOT_CREATING: Said = MappingProxyType({"s3:objectcreationoperation": ("false",)})
 """Marks a request as not creating an object yet, because it only starts a multipart upload or adds a part."""

@@ -1,4 +1,4 @@
-"""Lists the valid condition keys and the actions that they apply to. `facts.SOURCES` supplies their values.
+"""Lists the valid policy condition keys and the actions that they apply to. `facts.SOURCES` supplies their values.
 
 Policies may use the keys for VPCs, organizations and access points, but no request has a value for them. AWS behaves
 the same for requests from outside its network.

@@ -1,6 +1,7 @@
-"""Encodes and decodes access settings for storage: a bucket's access documents, and an object's owner and ACL.
+"""Encodes and decodes access settings for storage.
 
-An ACL is a JSON list of [grantee, permission] pairs. A group's name begins with a star, which no user name does:
+A bucket stores its policy, ACL, ownership setting and public access block as separate documents. An ACL is a JSON list
+of [grantee, permission] pairs. A group's name begins with a star, which no user name does:
 
     [["*AllUsers", "R"], ["ann", "F"]]
 

@@ -84,7 +84,7 @@ class EmptyingKind:
     async def verify(self, job: RunningJob) -> None:
         """Reports what was deleted and what remains.
 
-        Nothing more needs verifying: the last pass proved that all remaining objects are newer than the job.
+        Nothing more needs verifying, because `run` ends with a listing that finds only objects newer than the job.
         """
         listing = self._make_listing(job.arguments)
         row = (await self._meta.read(GetJob(job=job.id), deadline=listing.soon())).job

@@ -24,8 +24,8 @@ GLANCE_PAGES = 10
 class Page:
     """One page of object versions, in key order and newest first within a key.
 
-    If `more` is set, the next page starts after `key` and `version`. Each version's lock includes the retention that
-    its data classes require.
+    If `more` is set, the next page starts after `key` and `version`. Each version's lock includes any retention that
+    the bucket's data classification rules require.
     """
 
     rows: tuple[ObjectRow, ...]
@@ -51,7 +51,7 @@ class Listing:
     spec: DeleteSpec
 
     async def bucket(self) -> BucketRow:
-        """Reads the bucket's current row from the control group. Raises NotFound."""
+        """Reads the bucket's current record from the control Raft group. Raises NotFound."""
         row = (await self.meta.read(GetBucket(name=self.spec.bucket), deadline=self.soon())).bucket
         if row is None or row.state is not BucketState.ACTIVE:
             raise NotFound(

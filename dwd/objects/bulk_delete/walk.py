@@ -38,7 +38,7 @@ LOOK_SECONDS = 1.0
 
 
 async def read_latest_shard_time(job: RunningJob, listing: Listing) -> Stamp:
-    """Returns the latest current time among the bucket's shards.
+    """Asks each metadata shard of the bucket for its current timestamp, and returns the highest.
 
     Versions get their timestamps from the shards, whose time may differ from this node's clock.
     """

@@ -35,7 +35,7 @@ _POLYNOMIALS: dict[ChecksumKind, tuple[int, int]] = {
 }
 """The width in bits and the reflected polynomial of each CRC algorithm."""
 PARTS_A_PIECE = 50
-"""The number of CRCs combined between yields. Each CRC takes up to 0.1 ms."""
+"""How many CRCs are combined before other tasks get to run. Each CRC takes up to 0.1 ms."""
 _MATRIX_CACHE: dict[tuple[ChecksumKind, int], list[int]] = {}
 _DIGEST_CHARACTERS = 32
 

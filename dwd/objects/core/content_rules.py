@@ -1,4 +1,6 @@
-"""Defines a bucket's content rules, and the JSON document that stores them in the control group.
+"""Defines a bucket's content rules, which restrict the size, type, key and content of new objects.
+
+The control Raft group stores them as a JSON document:
 
     {"form": 1, "max-size": 1048576, "types": ["image/*"], "key": "cats/.*", "plain-keys": true, "schema": "{...}"}
 

@@ -1,7 +1,8 @@
 """Validates a new object against the content rules of its bucket.
 
 The key and headers are checked before any byte is read, and the size as soon as it is known. The content type is
-detected from the first bytes, and a document is checked once it is complete.
+detected from the first bytes. If the rules have a JSON schema, the object is checked against it once all bytes have
+arrived.
 """
 
 from __future__ import annotations

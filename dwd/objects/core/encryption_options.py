@@ -1,4 +1,4 @@
-"""Stores the PutBucketEncryption options other than the default encryption, as a JSON bucket document."""
+"""Encodes the PutBucketEncryption options, other than the default encryption, as JSON stored with the bucket."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from dwd.base.frozen import frozen
 
 ENCRYPTION_OPTIONS = "encryption-options"
 OPTIONS_VERSION = 19
-"""The first active version in which buckets store this document and objects store `KmsOptions`."""
+"""The first cluster version in which buckets store these options and objects store `KmsOptions`."""
 
 
 @frozen

@@ -33,7 +33,7 @@ An object moves only to a class later in this list. A class that is not listed c
 class Calendar:
     """Computes when lifecycle actions are due.
 
-    Due times are rounded up to midnight UTC, unless `day_ms` has been shortened for a drill.
+    Due times are rounded up to midnight UTC, unless `day_ms`, the length of a day, has been shortened to test rules.
     """
 
     day_ms: int = DAY_MS

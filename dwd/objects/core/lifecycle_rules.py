@@ -1,6 +1,6 @@
-"""Lifecycle rules of a bucket: which objects expire, or change their storage class, and when.
+"""Defines the lifecycle rules of a bucket: which objects expire, or change their storage class, and when.
 
-They are stored in the control group as a JSON bucket document that omits default values.
+The control Raft group stores them as a JSON document that omits default values:
 
     {"rules": [{"id": "logs", "filter": {"prefix": "logs/"}, "expires": {"days": 30}}], "small_objects": "..."}
 
@@ -20,7 +20,7 @@ from dwd.base.errors import Corrupt
 from dwd.base.frozen import frozen
 
 LIFECYCLE = "lifecycle"
-"""The kind of the bucket document that stores lifecycle rules."""
+"""The name under which the lifecycle rules are stored among a bucket's configuration documents."""
 
 
 @frozen

@@ -1,8 +1,10 @@
 """Packs object data into blocks and unpacks it. Data is compressed if that saves space, then encrypted if required.
 
-`packing` in a block's metadata is a bit mask: 1 for zstd frames (frames.py), and 2 for encrypted records (records.py).
-Zero means unchanged data. Writes compress, encrypt, and then erasure-code. Reads map a byte range to frames, the frames
-to records, and the records to fragment pages.
+Data is compressed in units called frames (frames.py), and encrypted in units called records (records.py). `packing` in
+a block's metadata is a bit mask: 1 for compressed, and 2 for encrypted. Zero means unchanged data.
+
+Writes compress, encrypt, and then erasure-code. A read maps its byte range to frames, the frames to records, and the
+records to pages of the stored fragments.
 
 Invariant: even if the block's metadata is damaged, a read returns the bytes that were written or raises Corrupt.
 """
@@ -25,7 +27,7 @@ _KNOWN = ZSTD | SEALED
 SAVING_MIN = 0.05
 """The minimum fraction that compression must save to be used."""
 COMPRESS_BYTES_MIN = 512
-"""The smallest block that is compressed. For a smaller block, the seek table would cancel the savings."""
+"""The smallest block that is compressed. In a smaller one, the index of its frames would cancel the savings."""
 SAMPLE_BYTES = 8 * KIB
 SAMPLES = 4
 """The number of samples of a block that are compressed as a trial.
