@@ -33,7 +33,7 @@ Answer = TypeVar("Answer")
 
 
 class AdminClient(Services):
-    """A gRPC client of the first node that responds. Connecting fails over to other nodes, but a sent call does not.
+    """A gRPC client that is connected to one node. If that node fails, a call is not retried on another node.
 
     Large transfers disable the timeout with `seconds=None`, because the link may be slow. They still cannot hang:
     keepalive pings detect a lost node, and each node limits its own work.
@@ -80,7 +80,7 @@ class AdminClient(Services):
             raise translate(error, changing=False, version=self.version) from error
 
     def refresh_trust(self) -> None:
-        """Updates the context's trusted CAs from the node. Does nothing if the call fails."""
+        """Updates the CAs that dwctl trusts for this cluster from the node's list. Does nothing if the call fails."""
         if self.cluster is None:
             return
         with suppress(DwError):
@@ -90,12 +90,13 @@ class AdminClient(Services):
 
 @contextmanager
 def connect(context: ClusterContext, since: str = "", *, warned: set[str] | None = None) -> Iterator[AdminClient]:
-    """Yields a client of the first node that responds.
+    """Yields a client of the first node that responds, among those saved for the cluster in `context`.
 
-    Skips nodes whose release is older than `since`. `warned` collects warnings, so that each is printed once.
+    Skips nodes whose release is older than `since`, and nodes that missed the cluster's last known recovery from quorum
+    loss. `warned` collects warnings, so that each is printed once.
 
-    Raises whatever `load_credentials` raises, and Unavailable if no node responds. Raises Unauthenticated or
-    InvalidArgument if retrying cannot help.
+    Raises whatever `load_credentials` raises, and Unavailable if no node responds. Raises SafetyRefused if all
+    responding nodes missed the recovery. Raises Unauthenticated or InvalidArgument if retrying cannot help.
     """
     warned = current_invocation().warned if warned is None else warned
     identity = None
@@ -162,7 +163,11 @@ def channel_options() -> list[tuple[str, Any]]:
 
 
 def translate(error: grpc.RpcError, *, changing: bool, version: str = "") -> DwError:
-    """Returns the server's DwError, or derives one from the status. An interrupted change may have been applied."""
+    """Returns the DwError that the server sent, or else derives one from the gRPC status.
+
+    Set `changing` for a mutating call. A timeout or lost connection then becomes OutcomeUnknown, because the change may
+    have been applied.
+    """
     metadata: Iterable[Any] = error.trailing_metadata() or ()
     for key, value in metadata:
         if key == wire.METADATA_KEY:

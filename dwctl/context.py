@@ -164,10 +164,11 @@ def read_cluster(path: Path) -> ClusterContext:
 
 
 def save_discovered_nodes(context: ClusterContext, found: Iterable[NodeEntry], *, recovery_epoch: int = 0) -> bool:
-    """Saves new nodes, changed addresses and a newer recovery epoch to cluster.json. Nothing is removed.
+    """Saves new nodes, changed addresses and a newer `ClusterContext.recovery_epoch` to cluster.json. Nothing is
+    removed.
 
-    This lets dwctl reach the cluster when the original nodes are down, and skip nodes that a recovery excluded. Returns
-    False if nothing changed or the file cannot be updated now.
+    The addresses let dwctl reach the cluster when the original nodes are down. The epoch lets it skip nodes that a
+    recovery from quorum loss has excluded. Returns False if nothing changed or the file cannot be updated now.
     """
     if context.token is not None:
         found = ()  # nodes report only addresses that require client certificates

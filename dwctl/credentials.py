@@ -1,8 +1,8 @@
-"""Loads the operator's certificate, key and trusted authorities, and validates them before connecting.
+"""Loads the operator's certificate, key and trusted certificate authorities, and validates them before connecting.
 
-grpc aborts the process on an unreadable PEM file, and reports every other problem as an unreachable node. So this
-module checks all that it can without a connection. Exit codes: 2 for invalid files, 7 for a certificate that no node
-would accept.
+grpc aborts the process on an unreadable PEM file, and reports every other problem as an unreachable node. This module
+therefore checks all that it can without a connection, so that the error names the real cause. dwctl then exits with
+code 2 for invalid files, and 7 for a certificate that no node would accept.
 """
 
 from __future__ import annotations
@@ -41,8 +41,9 @@ class Credentials:
     begins_unix_ms: int
     ends_unix_ms: int
     is_of_present_authority: bool
-    """Whether the cluster's current certificate authority issued the certificate. If not, nodes will soon refuse the
-    certificate.
+    """Whether the cluster's current certificate authority (CA) issued the certificate.
+
+    If not, the CA is being replaced, and nodes will soon refuse the certificate.
     """
     authority: bytes
     certificate: bytes
@@ -166,7 +167,10 @@ def check_dates(credentials: Credentials, now_ms: int) -> None:
 
 
 def identity_of(certificate: x509.Certificate, kind: str) -> tuple[str, str] | None:
-    """Returns the cluster id and the name in a dwd certificate of this kind, or None for any other certificate."""
+    """Returns the cluster ID and the holder's name from a dwd certificate, or None for any other certificate.
+
+    `kind` is the expected type of holder, such as "operator". A certificate of another type also gives None.
+    """
     from cryptography import x509
 
     try:

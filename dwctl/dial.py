@@ -34,8 +34,8 @@ class Answering:
     """A node that responded to the probe.
 
     `epoch` is the node's recovery epoch, which increases when the cluster is recovered from a lost quorum. It is 0 if
-    there was no recovery, and -1 if the probe returned an error. `authorities` holds the trusted CA certificates (PEM)
-    from the control group, or is empty if they are unknown.
+    there was no recovery, and -1 if the probe returned an error. `authorities` holds the CA certificates (PEM) that the
+    cluster trusts, or is empty if the node does not know them.
     """
 
     address: str
@@ -43,7 +43,10 @@ class Answering:
     epoch: int
     authorities: bytes = b""
     stale: bool = False
-    """Whether the node's copy of the control state is stale. It then rejects most calls with meta.control_stale."""
+    """Whether the node's replica of the cluster-wide state is out of date.
+
+    Such a node rejects most calls with the error meta.control_stale.
+    """
     version: str = ""
     """The node's release, or empty if it was not reported."""
 
@@ -66,7 +69,7 @@ class Dial:
     def find_responsive_nodes(self) -> Iterator[Answering]:
         """Yields nodes as they respond.
 
-        Nodes with a stale copy of the control state come last, because they allow only inspection.
+        Nodes whose replica of the cluster-wide state is out of date come last, because they reject most calls.
         """
         stale = []
         for node in islice(self._probe_nodes(), len(self._untried)):

@@ -41,8 +41,10 @@ class Withheld(Exception):
 def stop_if_dry_run(request: Message | Iterator[Message]) -> None:
     """Stops a dry run before `request` is sent, by raising Withheld with a description of the request.
 
-    A streamed request is described by its first message, which names the upload. Raises InvalidArgument if --plan was
-    given but no job plan has matched it.
+    A streamed request is described by its first message, which names the upload.
+
+    Also raises InvalidArgument if --plan was given and the command has not checked a job's plan against it. That option
+    approves one plan of a job, so it permits no other change.
     """
     if current_invocation().plan and not current_invocation().plan_matched:
         raise InvalidArgument("dwctl.no_plan", "this command starts no job, so it has no plan", hint="omit --plan")

@@ -1,9 +1,10 @@
 """Holds the global options of the running command.
 
-`dwctl.cmdline.shared` sets them around each command. Output, client and job code read them here, so commands need not
+`dwctl.cmdline.shared` sets them while a command runs. Output, client and job code read them here, so commands need not
 pass them on.
 
-Hazard: this is a global rather than a context variable, because a command's threads must also see a dry run.
+Hazard: the options must stay in a global variable. New threads do not inherit a context variable, so a command's
+threads would miss --dry-run and make real changes.
 """
 
 from __future__ import annotations
@@ -41,7 +42,10 @@ class Invocation:
     upgrading: bool = False
     """Whether this is a `dwctl upgrade` command, which expects nodes of an earlier release."""
     plan_matched: bool = False
-    """Whether a job's plan has matched `plan`. No change is allowed before that."""
+    """Whether the command has verified that its job's plan is the one given with --plan.
+
+    If --plan was given, the command may send no change until this is true.
+    """
     csv_header: list[str] = field(default_factory=list)
     """The last CSV header printed, so that streamed rows do not repeat it."""
     warned: set[str] = field(default_factory=set)

@@ -119,7 +119,11 @@ def start_job(
     force: bool = False,
     agreed: str = "",
 ) -> str:
-    """Starts a job without prompting and returns its ID. `agreed` is the hash of a plan that the caller showed."""
+    """Starts a job without prompting and returns its ID.
+
+    `agreed` is the hash of a plan that the caller has shown to the operator. If it is given, the job starts only if its
+    plan still has that hash.
+    """
     request = client.jobs_pb.StartJobRequest(
         kind=kind, arguments=prepare_job_arguments(kind, arguments, sink), force=force
     )
@@ -136,7 +140,7 @@ def drop_empty(**arguments: str) -> dict[str, str]:
 
 
 def prepare_job_arguments(kind: str, typed: Mapping[str, str], sink: Output) -> dict[str, str]:
-    """Normalizes the job's arguments, and prints how --at was interpreted. Raises InvalidArgument."""
+    """Normalizes the job's arguments, and prints how the time in --at was interpreted. Raises InvalidArgument."""
     from dwctl.credentials import now_unix_ms
     from dwd.base.instants import explain_parsed_time
     from dwd.base.job_arguments import normalize_arguments

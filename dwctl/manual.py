@@ -22,10 +22,10 @@ _LINK = re.compile(r"!?\[([^\]]*)\]\(([^)\s]+)\)")
 
 
 def resolve_topic(topic: str) -> str:
-    """Resolves a help topic to a link of the form PAGE or PAGE#SECTION.
+    """Resolves a help topic to a page's path under docs/, followed by `#` and an anchor if the topic is a section.
 
-    A topic is a how-to task, a page name, or a page's current or former path. Raises InvalidArgument for an unknown
-    topic.
+    A topic is a section of a how-to page, a page name, or a page's current or former path. Raises InvalidArgument for
+    an unknown topic.
     """
     name, _, section = topic.removeprefix("docs/").partition("#")
     name = name.removesuffix(".md")

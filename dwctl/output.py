@@ -185,7 +185,7 @@ class Output:
 
 
 def chosen_output() -> Output:
-    """Returns the Output for the format selected on the command line, for code that has no `sink` parameter."""
+    """Returns the Output for the format selected on the command line. Use it in code that is not passed an Output."""
     return Output(as_json=current_invocation().form is not Form.PEOPLE)
 
 
@@ -278,8 +278,8 @@ def confirm(question: str, *, yes: bool, name: str = "", scripts_pass: bool = Fa
     """Asks for confirmation before a change that is hard to undo. All confirmations go through this function.
 
     `yes` skips the prompt. A destructive command describes the loss in `question` and passes `name`, which the operator
-    must type. Raises SafetyRefused if the operator declines or there is no terminal, because silence must not mean yes.
-    With `scripts_pass`, a call without a terminal proceeds.
+    must type. Raises SafetyRefused if the operator declines, or if there is no terminal to ask on. If `scripts_pass` is
+    set, a missing terminal counts as consent instead.
     """
     if yes or current_invocation().dry_run or (scripts_pass and not can_ask()):
         return

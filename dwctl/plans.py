@@ -22,7 +22,10 @@ if TYPE_CHECKING:
 
 PLAN_SECONDS = 60.0
 _SLOW_PLANS = {"upgrade.roll": 330.0, "upgrade.rollback": 330.0, "upgrade.regions": 600.0}
-"""The planning timeouts of upgrade jobs, in seconds. They are longer because the release is tested on every node."""
+"""The planning timeouts of upgrade jobs, in seconds.
+
+They exceed PLAN_SECONDS because planning an upgrade tests the new release on every node.
+"""
 HASH_CHARS_SHOWN = 16
 JOBS_NAMED_MAX = 5
 _HASH = re.compile(r"[0-9a-f]{8,64}")

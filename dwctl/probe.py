@@ -1,8 +1,11 @@
-"""Finds out why a node does not answer, with a plain TLS handshake in which each step has a deadline.
+"""Diagnoses why a node does not answer, by attempting a TLS connection without gRPC.
 
-grpc reports UNAVAILABLE for every failure. The probe tests the same port step by step: TCP, TLS, the server's
-certificate, and its response to ours. A TLS 1.3 server checks the client's certificate after the client has finished
-its handshake. So the probe waits for the first bytes (HTTP/2 settings) or for the end of the connection.
+grpc reports UNAVAILABLE for every failure. This module tests the same port step by step, each step with a deadline. The
+steps are TCP, the TLS handshake, the server's certificate, and whether the server accepts the operator's certificate.
+
+A TLS 1.3 server checks the client's certificate only after the client has finished its handshake. The probe therefore
+waits after the handshake. If the server sends its first bytes (HTTP/2 settings), it has accepted the certificate. If it
+closes the connection, it has not.
 """
 
 from __future__ import annotations

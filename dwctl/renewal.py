@@ -1,10 +1,11 @@
 """Renews the operator's certificate on request, after two thirds of its lifetime, or after a CA rotation.
 
-The key is reused, so only one file is replaced, atomically. Certificate and key therefore always match. Copies of the
-directory keep working until their own certificate expires.
+The private key is reused, so only the certificate file changes, and it is replaced atomically. Certificate and key
+therefore always match. If the credentials were copied elsewhere, the copy keeps working until its certificate expires.
 
-Invariants: a failed automatic renewal never fails a command or delays it by more than RENEW_SECONDS. It is not retried
-for RETRY_SECONDS.
+Invariants:
+* A failed automatic renewal never fails a command, or delays it by more than RENEW_SECONDS.
+* After a failure, automatic renewal is not tried again for RETRY_SECONDS.
 """
 
 from __future__ import annotations
@@ -102,5 +103,9 @@ def _has_failed_recently(cluster: ClusterContext) -> bool:
 
 
 def _record_attempt(cluster: ClusterContext) -> None:
-    """Records a renewal attempt. Raises OSError if the directory is read-only, where renewing would be useless."""
+    """Records a renewal attempt in a marker file next to the certificate.
+
+    Raises OSError if that directory is read-only. The caller then skips the renewal, because it could not save the new
+    certificate.
+    """
     write_atomically(_tried(cluster), "")

@@ -1,6 +1,6 @@
-"""Provides the options, lazy client and JSON conversion that all commands share.
+"""Provides what all dwctl commands share: common options, a client that connects on first use, and JSON conversion.
 
-grpc and protobuf together take a third of a second to import; they are imported when a command first connects.
+grpc and protobuf together take a third of a second to import, so they are imported when a command first connects.
 """
 
 from __future__ import annotations
@@ -41,10 +41,11 @@ STATUS_SECONDS = 10.0
 
 
 class LazyClient:
-    """A proxy for `AdminClient` that connects on first use, so a command can validate input or prompt first.
+    """A proxy for `AdminClient` that connects on first use, so that a command can validate input or prompt first.
 
-    Hazard: use it for the first time before the command starts threads, because connecting is not thread-safe. Do not
-    do so inside a `try` that catches DwError, which would mistake a failure to connect for a failure of the call.
+    Hazard: connecting is not thread-safe, so the first use must come before the command starts threads. The first use
+    must also be outside any `try` that catches DwError. That handler would mistake a failure to connect for a failure
+    of the call.
     """
 
     def __init__(self, cleanup: ExitStack, context: str | None) -> None:

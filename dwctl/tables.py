@@ -118,7 +118,7 @@ class Column:
 
 @frozen
 class Table:
-    """A titled table. Its cells are unescaped, so a key may contain a line break."""
+    """A titled table. Its cells hold unescaped text, which may contain line breaks and other control characters."""
 
     title: str
     columns: tuple[Column, ...]
@@ -144,8 +144,8 @@ def to_tsv_lines(found: Table) -> Iterator[str]:
 def list_row_identifiers(found: Table) -> list[str]:
     """Returns the identifier of each row, which is what --quiet prints.
 
-    The identifier is taken from the first column of rank 0 that does not hold a quantity. A column of device or block
-    IDs takes precedence.
+    The identifier comes from a column that is never hidden (rank 0). A column of device or block IDs is preferred.
+    Otherwise the first column that does not hold a quantity is used.
     """
     staying = [i for i, column in enumerate(found.columns) if not column.rank]
     staying.sort(key=lambda i: not (found.columns[i].is_id and found.columns[i].name in {"device", "block"}))

@@ -1,4 +1,4 @@
-"""Keeps the context's trusted CAs in sync with the cluster.
+"""Keeps the CA certificates that dwctl trusts for a cluster in sync with that cluster.
 
 During a CA rotation, both the old and the new CA are trusted. A node that is out of date reports only the old CA, which
 must not make dwctl drop the new one. A CA is therefore kept if it is newer than every CA that the node reports.
@@ -52,7 +52,10 @@ def replace_trusted_cas(context: ClusterContext, file: Path) -> int:
 
 
 def is_certificate_issued_by(context: ClusterContext, authority: str) -> bool:
-    """Returns whether the named CA, as listed by `cluster authority show`, issued the operator's certificate."""
+    """Returns whether the CA `authority` issued the operator's certificate.
+
+    `authority` is the first 16 hex digits of the CA's SHA-256 fingerprint, as `dwctl cluster authority show` lists it.
+    """
     from cryptography import x509
     from cryptography.exceptions import InvalidSignature
     from cryptography.hazmat.primitives import hashes

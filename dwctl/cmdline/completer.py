@@ -1,7 +1,8 @@
 """Computes shell completions.
 
-The shell runs dwctl with VARIABLE set and the words up to the cursor as arguments. The last one is being typed, and
-may be empty. Each line of the output is a word, a tab and a description.
+The shell sets an environment variable to request completion, and runs dwctl with the words up to the cursor as
+arguments. The last word is the one being typed, and may be empty. Each line of the output is a word, a tab and a
+description.
 """
 
 from __future__ import annotations

@@ -110,9 +110,15 @@ LOCAL = {
     "security advisories build": "write a signed advisory database",
     "security advisories keygen": "write a new signing key",
 }
-"""Describes each command that changes local files or processes. A dry run prints this instead of running it."""
+"""The commands that change local files or processes, each with a description of what it does.
+
+A dry run prints the description instead of running the command.
+"""
 OWN_PLANS = ("raft member ", "runbook ")
-"""Prefixes of commands that have --dry-run and --wait but no --plan, because their plans have no hash."""
+"""Prefixes of the commands that have --dry-run and --wait but get no --plan option.
+
+--plan identifies an approved plan by its hash, and the plans of these commands have no hash.
+"""
 FOLLOWING = frozenset({"cluster verify", "job watch", "runbook status"})
 """The commands that watch a job's progress although they have no --wait option."""
 

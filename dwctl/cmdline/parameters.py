@@ -5,8 +5,8 @@
 * A dataclass parameter adds one option for each field. The value is an instance of the dataclass.
 * `Annotated[SomeDataclass, "field", ...]` adds only the named fields, in that order. Other fields keep their defaults.
 
-The added options come after the command's own options. As an exception, the options of a dataclass parameter that has a
-default value stay at that parameter's position.
+In the help, the added options come after the command's own options. The exception is a dataclass parameter with a
+default value: its options stay at that parameter's position.
 """
 
 from __future__ import annotations

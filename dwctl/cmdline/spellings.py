@@ -1,6 +1,7 @@
-"""Normalizes argument values before a command receives them, so that nodes of every release accept them.
+"""Normalizes the case and units of argument values, so that nodes of every release accept them.
 
-A parameter whose type is an enum needs no entry in the tables below. docs/values.md gives the grammar.
+The tables below give the conversion for each parameter. A parameter whose type is an enum needs no entry.
+docs/values.md gives the grammar of values.
 """
 
 from __future__ import annotations
@@ -54,7 +55,7 @@ BY_NAME: Mapping[str, Rewrite] = {
     "milliseconds": partial(_convert_to_unit, unit="ms"),
     "percent": partial(_convert_to_unit, unit="percent"),
 }
-"""The rewrites for parameter names that have the same meaning in every command."""
+"""The function that normalizes each parameter's value, for parameter names that mean the same in every command."""
 BY_VERB: Mapping[tuple[str, str], Rewrite] = {
     ("alert channels add", "--priority"): _normalize_priority,
     ("backup policy set", "--schedule"): str.lower,

@@ -20,7 +20,7 @@ SYNONYMS = {
     "show": ("status", "stat"),
     "status": ("show", "list"),
 }
-"""Maps the words of other tools to those of dwctl."""
+"""Maps subcommand names that are common in other tools to their likely equivalents in dwctl."""
 
 
 def suggest_commands(known: Sequence[str], words: Sequence[str], commands: Iterable[str]) -> list[str]:

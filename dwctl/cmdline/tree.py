@@ -1,4 +1,7 @@
-"""Walks the commands that typer makes. Their classes are private to typer, so they are `Any` here."""
+"""Builds and searches the tree of dwctl's commands.
+
+The classes of the command objects are private to typer, so they are annotated as `Any`.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +32,10 @@ class Found:
 
 
 def build_command_tree(app: typer.Typer, words: Sequence[str] = ()) -> Any:
-    """Returns the root command with shared options. If `words` name a verb, the others are left out to save time."""
+    """Returns the root of the command tree, with the shared options (such as --dry-run) added to each command.
+
+    If `words` name one command, all other commands are left out to save time.
+    """
     root = build_declared_tree(_prune_to_path(app, words))
     root.add_help_option = False  # `dwctl.cmdline.dispatch` shows the help
     for verb, command in walk_runnable_commands(root):

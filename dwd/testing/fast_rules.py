@@ -27,8 +27,9 @@ def fast_rules() -> tuple[Rule, ...]:
 def _shorten_windows(part: T) -> T:
     """Returns a copy of an alert condition in which query windows are at most WINDOW_SECONDS.
 
-    Two kinds of window are unchanged. An anomaly's window must match the step of the metric history. The window that
-    counts daemon starts must stay long, because a busy machine cannot restart a daemon often enough in less time.
+    Two kinds of window are unchanged. The window of an `Anomaly` condition must match the interval between stored
+    metric points. The window that counts daemon starts must stay long, because a busy machine cannot restart a daemon
+    often enough in less time.
     """
     if part is STARTS:
         return part

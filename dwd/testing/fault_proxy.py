@@ -28,9 +28,10 @@ Link = tuple[NodeId, NodeId]
 
 
 class FaultProxy:
-    """Wraps a `Directory` so that its addresses lead through the proxy. It belongs to the first event loop to use it.
+    """Wraps a `Directory` of node addresses so that connections to those nodes go through this proxy.
 
-    `is_cut(source, target)` and `delay_seconds(source, target)` are called for every chunk of data.
+    The proxy runs on the first event loop that uses it. `is_cut(source, target)` and `delay_seconds(source, target)`
+    are called for every chunk of data.
     """
 
     def __init__(

@@ -59,7 +59,7 @@ class Rules:
 
 
 class SlowFragments(LocalFragments):
-    """`LocalFragments` behind a delay that may change while it serves."""
+    """A `LocalFragments` that delays reads and writes on this node's devices. The delay may change at any time."""
 
     def __init__(self, clock: Clock, delay_seconds: Callable[[], float]) -> None:
         super().__init__(clock)

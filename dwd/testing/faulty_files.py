@@ -22,7 +22,10 @@ class FaultyFiles:
         self.space_bytes: int | None = None
         """Bytes that may still be written or allocated before NoSpace; None: no limit."""
         self.steps: int | None = None
-        """The number of mutations that may still succeed. The one after them is partial, and all later ones fail."""
+        """The number of mutations that may still succeed before a simulated machine crash, or None for no crash.
+
+        The next mutation fails, and writes half of its data if it is a write. All later mutations and reads fail too.
+        """
         self.dead = False
         self.sync_fails = False
         self.failing_writes = 0

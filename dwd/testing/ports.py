@@ -61,7 +61,10 @@ async def device_ports(
 async def open_machine_server(
     settings: Settings, rules: Path | None, undo: Path | None, ignoring: Sequence[Path]
 ) -> AsyncIterator[MachineServer]:
-    """Yields the server of a shard process. It shares the daemon's undo log, because both write the same databases."""
+    """Yields the server of a shard process, which is a child process that applies Raft log entries to shard databases.
+
+    The server uses the daemon's undo log, because both processes write the same databases.
+    """
     async with AsyncExitStack() as stack:
         if undo is not None:  # the lock makes `drop_unsynced` wait until this process has exited
             _ = stack.enter_context(lock_child_directory(undo, f"shards-{os.getpid()}"))

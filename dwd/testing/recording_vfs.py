@@ -69,7 +69,8 @@ class _RecordingVfsFile(apsw.VFSFile):
     def xSync(self, flags: int) -> None:  # noqa: N802 - SQLite's name
         """Syncs the file and records the sync.
 
-        SQLite's own VFS also syncs the directory on a journal's first sync, whichever process created the journal.
+        For the first sync of a journal or WAL file, it also records a sync of the directory. SQLite's own VFS syncs the
+        directory at that point, whichever process created the file.
         """
         if self._log is None:
             super().xSync(flags)

@@ -44,7 +44,7 @@ PADDING_KIND = 4
 Every release of dwd skips frames of this kind, both in the Raft log and in the volume files that hold object data.
 """
 FRAME_BYTES_MAX = 6 * MIB
-"""The largest payload. It fits a fragment of a full block, with its header."""
+"""The largest payload of a frame. It fits one fragment of a full block of object data, with the fragment's header."""
 BATCH_BYTES_MAX = 32 * MIB
 """The largest batch that a reader accepts. Writers have smaller limits."""
 FRAMES_PER_BATCH_MAX = 65_536

@@ -1,6 +1,6 @@
-"""Counts rejected input by rule and API, and logs who sent it.
+"""Counts rejected input by API and by validation rule, and logs who sent it.
 
-No part of the value is logged: it may be a secret in the wrong field.
+The rejected value is never logged, because the client may have put a secret into the wrong field.
 """
 
 from __future__ import annotations

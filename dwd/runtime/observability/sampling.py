@@ -12,7 +12,7 @@ from dwd.runtime.observability.metrics import Audience, counter
 from dwd.runtime.observability.tracing import SPANS_MAX, Attribute, Recording
 
 SLOW_BYTES_PER_SECOND = 10 * MIB
-"""The assumed transfer rate of a body.
+"""The assumed transfer rate of a request's or response's body.
 
 The time that the body needs at this rate is subtracted from the request's duration, so that large requests do not count
 as slow.
@@ -20,7 +20,8 @@ as slow.
 KEPT_PER_SECOND_MAX = 20
 """The maximum number of traces exported per second for each `Reason`.
 
-The failures of an outage thus neither displace slow traces nor overload the collector.
+During an outage, many requests fail. The limit keeps their traces from overloading the collector. Because each reason
+has its own limit, they cannot displace the traces of slow requests either.
 """
 TRACE_ID_DIGITS = 32
 

@@ -1,11 +1,12 @@
-"""Records a trace, a tree of spans, for each request. The traces of slow and failed requests are kept.
+"""Records a trace, which is a tree of spans, for each request. The traces of slow and failed requests are exported.
 
-The node that answers the client holds the whole tree until the request ends, and it alone decides whether to keep it.
-Other nodes send their spans back with their replies (`Recording`). A trace is therefore kept or dropped as a whole, and
-the nodes' clocks are never compared.
+The node that answers the client holds the whole tree until the request ends, and it alone decides whether to export it.
+Other nodes send their spans back with their replies (`Recording`). A trace is therefore exported or dropped as a whole.
+Returned spans carry only relative times, so the nodes' clocks are never compared.
 
-Invariants: outside a traced request, `span` costs one read of a context variable. A process records at most SPANS_MAX
-spans of one request, and none once the request has ended.
+Invariants:
+* Outside a traced request, `span` costs one read of a context variable.
+* A process records at most SPANS_MAX spans of one request, and none once the request has ended.
 """
 
 from __future__ import annotations
@@ -30,8 +31,9 @@ _current: ContextVar[Span | None] = ContextVar("span", default=None)
 
 
 class Returned(NamedTuple):
-    """Spans that came back from another process. They are decoded only if the trace is kept. `node` is 0 for a
-    process of the same node.
+    """Encoded spans that another process returned with its reply. They are decoded only if the trace is exported.
+
+    `node` is the ID of the node that recorded them, or 0 for another process of this node.
     """
 
     node: int
@@ -118,7 +120,10 @@ class Recording(Span):
 
 
 def span(name: str, **attributes: Attribute) -> AbstractContextManager[Span | None]:
-    """Times a `with` block. `name` is "package.step". Attributes hold no secrets and no keys of objects."""
+    """Records a `with` block as a span of the current trace, if there is one.
+
+    `name` has the form "package.step". Attributes must not contain secrets or S3 object keys.
+    """
     parent = _current.get()
     return _OFF if parent is None else parent.start_child(name, **attributes) or _OFF
 
