@@ -1,5 +1,5 @@
 """Networking: certificates and keys, HTTP listeners, RPC between nodes, discovery, and request middleware.
 
-HTTP connections enter at `http.listener`, and gRPC calls at `rpc.server`. Clients' requests then pass
+`http.listener` accepts HTTP connections, and `rpc.server` accepts gRPC calls. Client requests then go through
 `middleware.chain`.
 """

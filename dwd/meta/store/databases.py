@@ -97,7 +97,7 @@ class Databases:
         self._versions = versions
         self.meter = Meter()
         self.choose_process: ChooseProcess | None = None
-        """Assigns shards to shard processes, if the node has any. It is set before any group opens."""
+        """Picks the helper process that applies a shard's log, if there are any. Set it before any group opens."""
         self._wal_bytes_max = math.inf
         self._lock = threading.Lock()
         self._machines: dict[GroupId, SqliteMachine] = {}

@@ -95,7 +95,7 @@ class Mirrors:
             )
 
     def _sync(self, child: GroupId) -> None:
-        """Syncs the copy now, so that less remains to be synced while the shard is closed."""
+        """Syncs the copy now, so that less remains to be synced later, while the split blocks the shard's requests."""
         opened = self._files.open(self._path(child))
         try:
             sync_temporary_file(opened)

@@ -1,8 +1,10 @@
-"""Compares the replica states of each group that this node leads, and quarantines diverged replicas.
+"""Compares the replica states of each Raft group that this node leads, and quarantines diverged replicas.
 
-A checkpoint is a command that makes every replica record its state hash at the same index. The leader proposes one
-after enough changes, or when a replica is suspect. It collects the hashes and acts on the verdict of
-`dwd.meta.core.divergence`. A node keeps reporting its own suspect replica until the leader handles it.
+A checkpoint is a command that makes every replica record a hash of its state at the same log index. The leader proposes
+a checkpoint after enough changes, or when a replica is suspected of corruption. It then collects the hashes, and
+`dwd.meta.core.divergence` decides which replicas are wrong.
+
+A node that finds corruption in its own replica keeps reporting that to the leader, until the replica is quarantined.
 """
 
 from __future__ import annotations

@@ -14,8 +14,8 @@ DELETE_SECONDS = 30.0
 class DeletionWorker:
     """Resumes unfinished bucket deletions.
 
-    A deletion is resumed only if two passes in a row see it with the same epoch. This gives its original caller time to
-    finish.
+    A deletion is resumed only if two runs in a row see it with the same bucket epoch (the version of the bucket's
+    settings). This gives its original caller time to finish.
     """
 
     name = "meta.deletion"

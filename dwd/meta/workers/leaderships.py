@@ -1,8 +1,11 @@
-"""Balances leaderships across nodes. This spreads the load, because leaders order writes and repair blocks.
+"""Balances Raft leaderships across nodes. This spreads the load, because shard leaders order writes and repair blocks.
 
-The control group leader asks each node what it leads, and transfers a few groups at a time, as planned by
-`dwd.meta.core.leaderships`. Newly started nodes and recently moved groups are skipped, so that flapping nodes do not
-move leaderships back and forth.
+The balancing runs on the leader of the control group, which is the Raft group for cluster-wide state. That node asks
+each node which groups it leads. It then transfers a few leaderships at a time, as planned by
+`dwd.meta.core.leaderships`.
+
+Newly started nodes and recently moved groups are skipped, so that flapping nodes do not move leaderships back and
+forth.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Marks nodes as up or down in the control group, based on when its leader last heard from them."""
+"""Marks nodes as up or down in the control group, which is the Raft group for cluster-wide state.
+
+The decision depends on when that group's leader last heard from each node.
+"""
 
 from __future__ import annotations
 

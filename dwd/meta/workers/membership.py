@@ -40,14 +40,18 @@ GROUPS_AT_ONCE = 8
 LEAVING_MAX = 256
 """The most queued requests to delete removed replicas.
 
-Above this limit, the oldest request is discarded. Its replica stays on its node until that node is needed again.
+Above this limit, the oldest request is discarded. That replica's files then stay on its node.
 """
 
 AskReplica = Callable[[NodeId, GroupId, ReplicaId], Awaitable[None]]
 
 
 class AskForReplica(Protocol):
-    """Asks a node to create a replica. `witness` must be known at creation, because a witness gets no database."""
+    """Asks a node to create a replica.
+
+    `witness` selects a replica that votes but stores no data. It must be known at creation, because a witness gets no
+    database.
+    """
 
     async def __call__(self, node: NodeId, group: GroupId, replica: ReplicaId, *, witness: bool) -> None: ...
 
@@ -213,9 +217,9 @@ class MembershipWorker:
     def _can_host_replica(self, node: NodeRow, group: GroupId, members: Collection[NodeId]) -> bool:
         """Returns whether the node can be given a replica now.
 
-        A node that is not in the control group sends no messages, so it cannot show that it is up again. It is
-        therefore offered a control group replica even while marked down. This happens to a node that was wiped after
-        the cluster recovered without it.
+        Normally the node must be marked as up. But a node shows that it is up only through its messages in the control
+        Raft group, and a node outside that group sends none. Such a node is therefore offered a control group replica
+        even while marked down. This happens to a node that was wiped after the cluster recovered without it.
         """
         if node.node == self._node or self._refusals.is_backing_off(node.node):
             return False

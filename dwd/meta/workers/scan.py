@@ -1,4 +1,7 @@
-"""Scrubs the rows of all local replicas against their state hash, to find corruption while other copies are intact.
+"""Scrubs the metadata replicas on this node, to find corruption while other copies are still intact.
+
+It hashes each replica's rows again, and compares the result with the hash that the replica maintains as it applies
+changes.
 
 Source: Bairavasundaram et al. 2008, "An analysis of data corruption in the storage stack": much corruption is found
 only by scrubbing.
@@ -28,7 +31,7 @@ REST_SECONDS = 3600.0
 SMALL_ROWS = 10_000
 """The row count below which a replica is scanned at every start, because the scan takes only a second.
 
-The control group is scanned at every start regardless of its size.
+The control Raft group is scanned at every start regardless of its size.
 """
 SCAN_PACE = 8.0
 """The ratio of pause time to scan time.

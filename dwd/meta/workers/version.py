@@ -1,14 +1,14 @@
 """Raises the active version of the Raft groups that this node leads, one step at a time.
 
 The active version determines a group's schema and commands. Each step waits until every node supports the next version.
-Nodes publish their supported versions in the control group (`node.announce`). Down nodes count too, so a node that will
-not return must be removed first.
+Nodes publish their supported versions in the control group, which is the Raft group for cluster-wide state. Down nodes
+count too, so a node that will not return must be removed first.
 
 Up to AUTOMATIC, the last version of release 1.0, this worker raises all groups by itself. Above that, only the job that
 finalizes an upgrade raises the control group. This worker then raises any group that is still behind the control group,
 such as a shard created too late for that job.
 
-While no group is behind, the check reads only memory and wakes no hibernating group.
+While no group is behind, the check reads only memory. So it does not wake idle (hibernating) groups.
 """
 
 from __future__ import annotations

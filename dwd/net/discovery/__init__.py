@@ -1,4 +1,5 @@
-"""Discovers the addresses of nodes by gossip, for when the control group that stores them is unavailable.
+"""Discovers the addresses of nodes by gossip, for use while the control Raft group, which stores them, is unavailable.
 
-`finder.Finder` contacts other nodes, their calls enter at `rpc.gossip`, and `table.AddressTable` holds the result.
+`finder.Finder` contacts other nodes, `rpc.gossip` serves their calls, and `table.AddressTable` holds the known
+addresses.
 """

@@ -1,8 +1,10 @@
 """Announces this node's address to the other nodes, and discovers their current addresses.
 
-A node searches actively while it knows no control group leader, or while the control group has not stored its address
-yet. It then tries all known addresses, including the configured seeds and the addresses that peers report. So nodes
-whose addresses changed find each other through a seed, or through any node that kept its address.
+Addresses are normally stored in the control group, which is the Raft group for cluster-wide state. A node searches
+actively while it knows no leader of that group, or while the group has not stored its address yet.
+
+It then tries all known addresses, including the configured seeds and the addresses that peers report. So nodes whose
+addresses changed find each other through a seed, or through any node that kept its address.
 
 At other times, it probes only the nodes for which it knows more than one address.
 """

@@ -1,7 +1,8 @@
 """Holds the known addresses of the cluster's nodes, including this one, and keeps them across restarts.
 
 A file stores the address that this node announces. It also stores the addresses that other nodes announced (hints),
-until the control group has committed them. An incarnation is an announcement's version number: the higher one wins.
+until the control Raft group has committed them. An incarnation is an announcement's version number: the higher one
+wins.
 
     identity_dir/addresses.json   {"own": {"address": "host:port", "incarnation": 3}, "hints": {node: {...}, ...}}
 
@@ -37,7 +38,8 @@ _log = structlog.get_logger("dwd.addresses")
 class AddressTable:
     """The known node addresses, used on one event loop.
 
-    `Finder` sets the callback `on_learned`, which runs whenever a node's address changes.
+    The callback `on_learned` runs whenever another node announces a changed address. The daemon sets it to wake
+    `Finder`.
     """
 
     def __init__(self, node: NodeId, files: Files, path: Path, clock: Clock) -> None:
@@ -111,7 +113,7 @@ class Remembered:
 
 
 def load(files: Files, path: Path, own: NodeId) -> Remembered:
-    """Reads the saved addresses. Returns none if the file is missing or unreadable."""
+    """Reads the saved addresses. The result is empty if the file is missing or unreadable."""
     try:
         document = json.loads(files.read(path)) if files.exists(path) else {}
         own_entry = document.get("own")

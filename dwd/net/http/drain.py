@@ -1,8 +1,10 @@
 """Closes the connections of an HTTP listener without failing a request.
 
-HTTP/1.1 can ask a client to disconnect only in a response. Closing an idle connection races with its next request, and
-the client cannot know whether that ran. So a connection is closed only after it has been idle for a while. An active
-client sends its next request sooner, and receives `Connection: close`.
+In HTTP/1.1, a server can ask a client to disconnect only in a response. If the server closes an idle connection, the
+client may be sending a request at that moment, and cannot know whether it ran.
+
+So a connection is closed only after it has been idle for QUIET_SECONDS. A busy client sends its next request before
+then, and the response tells it to disconnect with `Connection: close`.
 
 Hazard: a request sent just as an idle connection is closed is lost, as at any keep-alive timeout.
 Source: RFC 9112 sections 9.5 and 9.6.

@@ -119,9 +119,9 @@ async def resolve_permitted(host: str, port: int, reach: EgressPolicy) -> tuple[
 
 
 async def connect_permitted(host: str, port: int, reach: EgressPolicy) -> socket.socket:
-    """Connects to the first permitted address that accepts. The caller sets the deadline.
+    """Connects to the first permitted address that accepts the connection. The caller sets the deadline.
 
-    Raises OSError, and as `resolve_permitted` does.
+    Raises OSError, or the errors of `resolve_permitted`.
     """
     *earlier, last = await resolve_permitted(host, port, reach)
     for address in earlier:

@@ -1,8 +1,8 @@
 """Chooses which address to use for each node, and selects the addresses to probe.
 
-A node's *committed* address is the one that the control group stores. A *hint* is an address that a node announces
-under its own certificate, and it overrides the committed address at once. Of two hints, the one with the higher version
-number (incarnation) wins.
+A node's *committed* address is the one stored in the control group, the Raft group for cluster-wide state. A *hint* is
+an address that a node announces under its own certificate, and it overrides the committed address at once. Of two
+hints, the one with the higher version number (incarnation) wins.
 
 A *lead* is an address reported by a third party. It is only probed, and becomes a hint if the node answers there. So a
 malicious member can falsify only its own address.

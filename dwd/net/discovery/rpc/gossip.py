@@ -1,7 +1,9 @@
-"""Implements the client and the server of address gossip.
+"""Implements the client and the server of the gossip by which nodes exchange their addresses.
 
-The caller's certificate identifies it, so a node can announce only its own address. The reply is authenticated if the
-caller asked for a specific node's certificate. Otherwise it is only an address to try.
+The caller's certificate identifies it, so a node can announce only its own address.
+
+If the caller required a specific node's certificate, the responder's address in the reply is authenticated too.
+Otherwise the caller treats that address as unverified, and only probes it.
 """
 
 from __future__ import annotations
@@ -75,7 +77,7 @@ class _Servicer(wire.AddressesServicer):
         self._table = whereabouts
         self._clock = clock
         self._last: dict[NodeId, float] = {}
-        """When each node last called. Once the control group's state is known, only members are added."""
+        """When each node last called. It is cleared when a new caller finds more entries than there are peers."""
 
     async def Tell(self, request: pb.TellRequest, context: Context) -> pb.TellReply:
         caller = peer_of(context).node_id
