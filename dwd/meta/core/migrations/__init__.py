@@ -1,1 +1,1 @@
-"""Schema migrations, which take a group's rows from one active version to the next, and back."""
+"""Implements schema migrations, which take a Raft group's database from one version to the next, and back."""

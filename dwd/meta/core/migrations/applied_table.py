@@ -1,4 +1,7 @@
-"""Stores a row for each migration that a group has applied, with a cursor while the migration is running."""
+"""Stores a Raft group's migration history: one row for each schema migration that the group has applied.
+
+While a migration is still rewriting rows (a backfill), its row also holds a cursor that records the progress.
+"""
 
 from __future__ import annotations
 

@@ -43,7 +43,7 @@ class _Batch:
 
 
 def migrate_rows(tx: Tx, migrations: Sequence[Migration], command: MigrateRows, at: At) -> Receipt:
-    """Migrates one batch, or raises DwError. `migrations` are those of the active version."""
+    """Migrates one batch, or raises DwError. `migrations` are those of the Raft group's current schema version."""
     migration, walk, row = _validate_command(tx, migrations, command)
     if row.is_done(backward=command.backward):
         return Receipt(index=at.index, stamp=at.stamp)

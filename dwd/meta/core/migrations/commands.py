@@ -1,4 +1,8 @@
-"""Commands and queries for migrations. Every kind of group has them."""
+"""Defines the commands and queries for schema migrations. Every kind of Raft group accepts them.
+
+A group's active version is the schema version that its log has activated. A backfill is the part of a migration that
+rewrites existing rows in batches.
+"""
 
 from __future__ import annotations
 
@@ -30,9 +34,9 @@ class MigrationStage(IntEnum):
 class SetVersion:
     """Raises the group's active version by one, to `version`.
 
-    A binary stops at this entry if it does not know the version, or if its migrations have another `checksum`.
-
-    Refused: Conflict VERSION_ACTIVE, UNFINISHED, FAILED, UNVERIFIED; InvalidArgument meta.version_skipped.
+    A replica stops applying the log at this entry if its binary does not know the version. It also stops if its own
+    migrations for the version do not match `checksum`. Refused: Conflict VERSION_ACTIVE, UNFINISHED, FAILED,
+    UNVERIFIED; InvalidArgument meta.version_skipped.
     """
 
     version: int

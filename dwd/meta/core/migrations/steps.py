@@ -1,6 +1,7 @@
-"""Upgrades or downgrades a group's schema by one version per log entry, and chooses the next migration command.
+"""Upgrades or downgrades a Raft group's schema by one version per log entry, and chooses the next migration command.
 
-Invariant: a step that is refused changes nothing. A group is upgraded only after all its backfills have finished.
+Invariant: a step that is refused changes nothing. A group moves to the next version only after its earlier migrations
+have finished rewriting rows (their backfills).
 """
 
 from __future__ import annotations

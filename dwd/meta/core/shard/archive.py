@@ -1,12 +1,11 @@
-"""Tracks the temporary local copies of archived versions, from shard version 11 on.
+"""Tracks the temporary local copies of archived object versions, from the shard's schema version 11 on.
 
-    restores   bucket, key, version | until
+The table `restores` has one row for each copy, with the key (bucket, key, version). Its column `until` is the time at
+which the copy expires, in Unix milliseconds. A negative value instead marks a storage class change that must be retried
+(`dwd.meta.core.shard.deferred_moves`).
 
-`until` is the time at which the copy expires, in Unix milliseconds. A negative value instead marks a storage class
-change that must be retried (`dwd.meta.core.shard.deferred_moves`).
-
-Uploads never write directly to a remote tier, and a storage class may use one. So from version 11 on,
-`dwd.meta.core.shard.blocks` marks each new block outside the standard class for a later move.
+A storage class may keep its data in a remote tier, but uploads always write to local devices. So from version 11 on,
+`dwd.meta.core.shard.blocks` marks each new block outside the standard class, so that it is moved later.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Splits the versions to delete into batches, one for each command."""
+"""Splits a list of object versions to delete into batches, each small enough for one Raft command."""
 
 from __future__ import annotations
 
@@ -14,7 +14,8 @@ V = TypeVar("V")
 def split_into_batches(versions: Iterable[V], size_of: Callable[[V], int]) -> Iterator[list[V]]:
     """Splits the versions to delete into batches, so that no command has to release too many blocks.
 
-    A large object counts only as a limited number of blocks, because later commands release its long block list.
+    The number of blocks is estimated from each version's size, up to INLINE_BLOCKS_MAX. A larger object counts no more
+    than that, because later commands release its blocks in the background.
     """
     batch: list[V] = []
     weight = 0

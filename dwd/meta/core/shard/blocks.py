@@ -1,17 +1,17 @@
-"""Maintains a shard's reference-counted block rows.
+"""Maintains a shard's reference-counted block metadata, with one database row for each block of object data.
 
 A block's row is added to the table `blocks` with its object, and copies of the object share it. When its last reference
 is dropped, the row moves to the table `gc`, the garbage collection queue.
 
 Invariants:
-* a block ID is never in both `blocks` and `gc`, and never returns to `blocks` after leaving it;
-* a new block must be younger than half the orphan grace period. Otherwise the orphan collector, which deletes fragments
-  that have no row, may already have deleted its fragments. Blocks in a staged block list already have rows, so they do
-  not count as new;
-* all objects and block lists that reference a block belong to the bucket that is recorded in its fragments;
-* a re-encoded block gets a new ID, so fragments of two redundancy profiles never share an ID. Objects and lists keep
-  referencing the original ID (the block's "name"). The table `renamed` maps that ID to the current one;
-* a name may instead identify a small object inside a shared block (`bundles.members`), with its own reference count.
+* A block ID is never in both `blocks` and `gc`, and never returns to `blocks` after leaving it.
+* The orphan collector deletes fragments that still have no row after a grace period. A new block must therefore be
+  younger than half that period, or its fragments may already be gone. Blocks that an unfinished write has registered in
+  advance (a staged block list) already have rows, so they do not count as new.
+* All objects and block lists that reference a block belong to the bucket that is recorded in its fragments.
+* A re-encoded block gets a new ID, so fragments of two redundancy profiles never share an ID. Objects and lists keep
+  referencing the original ID (the block's "name"). The table `renamed` maps that ID to the current one.
+* A name may instead identify a small object inside a shared block (`bundles.members`), with its own reference count.
 """
 
 from __future__ import annotations
@@ -111,7 +111,7 @@ def check_new(shard: Shard, blocks: Sequence[StoredBlock], at: At) -> None:
 
 
 def _reject_retiring_layout(shard: Shard, epoch: LayoutEpoch) -> None:
-    """Raises Conflict if the layout is being retired. A block placed with that layout could not be located later."""
+    """Raises Conflict if the layout (placement table) is being retired, because the block could not be found later."""
     fence = shard.oldest_allowed_layout()
     if epoch < fence:
         raise Conflict("meta.layout_fenced", f"layout {epoch} is retiring; store it anew", fence=fence)  # stored text
@@ -231,9 +231,10 @@ def _encode_row(stored: StoredBlock, refs: int, bucket: str, key: bytes, name: b
 
 
 def _find_owned_block(shard: Shard, block: BlockId) -> Row | None:
-    """Returns the block's row only if its key belongs to this shard.
+    """Returns the block's row only if its object key belongs to this shard.
 
-    After a split, a shard still has its sibling's rows. Replacing such a row would delete the sibling's data.
+    For a while after a split, a shard still has copies of the rows that now belong to the other half. Replacing such a
+    row would queue the other shard's data for deletion.
     """
     row = find_block(shard.tx, block)
     return row if row and shard.bounds().contains(row[BUCKET], row[KEY]) else None
@@ -316,7 +317,10 @@ def _get_identity(stored: StoredBlock) -> tuple[object, ...]:
 
 
 def advance_blocks(shard: Shard, command: AdvanceBlocks, at: At) -> Receipt:
-    """Moves blocks to a newer layout epoch. It skips rows that have changed or need repair."""
+    """Records that the blocks now follow a newer layout (placement table).
+
+    It skips blocks that have changed or need repair.
+    """
     if len(command.blocks) > BLOCKS_PER_ROW_MAX:
         raise InvalidArgument("meta.limit", f"at most {BLOCKS_PER_ROW_MAX} blocks")
     _reject_retiring_layout(shard, command.layout_epoch)

@@ -6,13 +6,13 @@ Each region generates its own key material. A key's replicated state is a CRDT m
     disabled          "yes"; this wins over a concurrent enabling
     disabled:REGION   "yes" if the key was disabled there before it was shared; enabling removes it
 
-The state is stored as a user account with a name that no user can have. So a region below control group version 20
-forwards it without applying it.
+The state is stored as a user account with a name that no user can have. A region whose control Raft group is below
+version 20 does not replicate named keys, but still forwards such accounts to other regions.
 
 Invariants:
-* a region never generates material for a key that it knows another region keeps in Vault. A local key would bypass
-  Vault;
-* starting replication never enables or disables a key. Keys that two regions created before then may be unrelated, even
+* If a region knows that another region keeps a key in Vault, it never generates material for that key. Local material
+  would bypass Vault.
+* Starting replication never enables or disables a key. Keys that two regions created before then may be unrelated, even
   if they have the same name.
 """
 

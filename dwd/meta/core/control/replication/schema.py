@@ -1,4 +1,7 @@
-"""The federation tables. The control group has them from version 12 on."""
+"""Creates the tables for replication between the regions of a federation.
+
+The control Raft group has these tables from its schema version 12 on.
+"""
 
 from __future__ import annotations
 
@@ -53,5 +56,5 @@ def upgrade(tx: Tx) -> None:
 
 
 def is_supported(reader: Reader) -> bool:
-    """Returns whether the active version of the control group has the tables."""
+    """Returns whether the control group's schema version has the federation tables."""
     return has_version(reader, VERSION)

@@ -1,4 +1,7 @@
-"""Changes settings during an upgrade, when the control group may not have a settings history yet."""
+"""Builds the commands for a settings change, in a form that the control Raft group's current version accepts.
+
+During an upgrade, that version may be too old to keep a history of settings.
+"""
 
 from __future__ import annotations
 

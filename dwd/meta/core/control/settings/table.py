@@ -1,8 +1,10 @@
-"""Stores settings and their versioned history, from control group version 15 on.
+"""Stores cluster settings and the history of their changes in the control Raft group.
 
-    setting_changes   version, key | before, after, changed, by, reason
+The history exists from the group's schema version 15 on. Each change creates a new settings version. The table
+`setting_changes` has one row for each setting that a version changed.
 
-Invariants: versions count up by one. Trimming drops whole versions, oldest first, and never the newest version.
+Invariants: settings versions count up by one. Trimming the history drops whole versions, oldest first, and never the
+newest version.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""SLO counters, which record over time how many events each SLO covered and how many of them were bad."""
+"""Stores counters for service level objectives (SLOs): how many events each SLO covered, and how many were bad."""

@@ -9,7 +9,7 @@ from dwd.meta.core.query import Query
 
 MINUTE = 60
 QUARTER = 900
-"""A row of counters covers a minute or a quarter hour. Both lengths are in seconds.
+"""The length of a quarter hour in seconds. Each stored row of counters covers a minute or a quarter hour.
 
 Quarter hours are used because days begin on a quarter hour in every time zone.
 """

@@ -1,14 +1,15 @@
-"""Stores the SLO counters, from version 16 of the control group on.
+"""Stores the counters of service level objectives (SLOs) in the control Raft group, from its version 16 on.
 
-    tallies        series, width, start, excluded | total, bad, seen, hit, first, first_bad, last_bad
-    tally_causes   series, start, dimension, name | bad
-    tally_streams  stream | sequence, written
+There are three tables:
 
-A row of `tallies` covers `width` seconds: a minute or a quarter hour. A stream is one sender of batches of counts.
+* `tallies` counts all events and bad events for each time series. A row covers `width` seconds: a minute or a quarter
+  hour.
+* `tally_causes` breaks down each quarter hour's bad events by node, bucket and error code.
+* `tally_streams` holds the number of the last batch of counts from each sender (stream).
 
 Invariants:
-* a batch is added only once, and batches of different streams give the same sums in any order;
-* quarter-hour rows are limited by number and not by age, so a clock that jumps ahead deletes none.
+* A batch is added only once, and batches of different streams give the same sums in any order.
+* Quarter-hour rows are limited by number and not by age, so a clock that jumps ahead deletes none.
 """
 
 from __future__ import annotations
