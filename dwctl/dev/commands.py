@@ -195,7 +195,7 @@ def run(
 
 
 def stop_all(folder: DevFolder) -> tuple[list[str], list[str]]:
-    """Stops all daemons and removes the context. Returns all node names, and those that needed SIGKILL."""
+    """Stops all daemons and removes their dwctl context. Returns (all node names, names that needed SIGKILL)."""
     if folder.federation.exists():
         return federation.stop_federation(folder)
     names = daemon_names(folder)

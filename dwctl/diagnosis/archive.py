@@ -96,7 +96,7 @@ class Archive:
 def new_archive(path: Path, *, bytes_max: int, redacting: bool) -> Iterator[Archive]:
     """Creates a support bundle that only its owner can read, and yields it for writing.
 
-    The file is removed if the block fails. Raises AlreadyExists or StorageFailed.
+    The file is removed if the `with` block raises. Raises AlreadyExists or StorageFailed.
     """
     try:
         descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)

@@ -1,7 +1,7 @@
 """Collects the files of a support bundle concurrently, each with its own deadline.
 
-A node's files are requested through the node that dwctl is connected to. If that fails, dwctl asks the node directly,
-because the log of a partitioned node matters most.
+Each node's files are requested through the node that dwctl is connected to. If that node cannot reach another node,
+dwctl connects to the other node directly. The logs of such a partitioned node are often the most useful.
 """
 
 from __future__ import annotations

@@ -30,9 +30,10 @@ _TARGETS = {
 
 
 class BucketPlanner:
-    """Adds the steps that migrate buckets to the plan.
+    """Adds the steps that migrate buckets to a migration plan.
 
-    Each bucket in dwd records whether its copy is in progress or finished, and the address of the source server.
+    Each migrated bucket stores a `migration` marker in its configuration: "copying from ADDRESS" or "finished from
+    ADDRESS". A later run reads the marker to resume the copy, or to skip the bucket.
     """
 
     def __init__(self, plan: Plan, source: Source) -> None:

@@ -39,7 +39,10 @@ REFERENCES_MAX = 20
 
 
 class IdentityPlanner:
-    """Plans IAM changes. `root` names MinIO's root user, if given. Users in `kept` are not changed."""
+    """Adds the steps that migrate users, keys, groups and policies to a migration plan.
+
+    `root` is the name of MinIO's root user, or empty. The dwd users named in `kept` are not changed.
+    """
 
     def __init__(self, plan: Plan, export: IamExport, root: str, kept: Collection[str]) -> None:
         self._kept = {_sanitize_name("user", name) for name in kept}

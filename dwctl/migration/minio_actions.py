@@ -67,7 +67,7 @@ def match_actions(statement: Mapping[str, Any]) -> frozenset[str]:
 def translate_actions(statement: Mapping[str, Any]) -> frozenset[str]:
     """Returns the actions that the statement needs in dwd to have the same effect as in MinIO.
 
-    A Deny statement also keeps actions that MinIO never checks.
+    For a Deny statement, the result also includes listed actions that have no effect in MinIO, so dwd may deny more.
     """
     named = match_actions(statement)
     decided = frozenset(action for action in ACTIONS if DECIDED_BY.get(action, action) in named)

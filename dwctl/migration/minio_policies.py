@@ -100,11 +100,12 @@ def describe_stricter_access(document: str) -> Iterator[str]:
 
 
 def limit_key_policy(policy: Any, of_user: Iterable[Any]) -> Any:
-    """Returns an access key's policy, with a Deny on ListBucketVersions added if the key would gain that right.
+    """Returns an access key's policy, with a Deny on ListBucketVersions added if translation would grant that right.
 
-    MinIO allows a listing only if the key's policy and its user's policies (`of_user`) allow the same listing action.
-    Suppose that one allows only ListBucket, and the other only ListBucketVersions. After translation both would allow
-    ListBucketVersions, so the Deny is needed.
+    In MinIO, either ListBucket or ListBucketVersions permits listing versions. However, the key's policy and its user's
+    policies (`of_user`) must allow the same one of these actions. If one allows only ListBucket and the other only
+    ListBucketVersions, MinIO refuses the listing. After translation both would allow ListBucketVersions, so the Deny is
+    needed.
     """
     own = _find_unpaired_list_actions(policy)
     if not any(_LISTINGS - listing in own for attached in of_user for listing in _find_unpaired_list_actions(attached)):
@@ -184,8 +185,8 @@ def _translate_statement(statement: Statement, *, of_bucket: bool) -> Iterator[S
 def _split_for_bucket(statement: Statement, actions: frozenset[str]) -> Iterator[tuple[frozenset[str], set[str]]]:
     """Splits a statement of a bucket policy into pairs of actions and resource patterns.
 
-    No action or resource is added to an Allow statement. `mc anonymous set none` removes only the entries that it
-    knows, so added entries would stay public.
+    No action or resource is added to an Allow statement. The reason is MinIO's client command `mc anonymous set none`,
+    which makes a bucket private. It removes only the entries that it knows, so added entries would stay public.
     """
     patterns = _get_patterns(statement)
     buckets = {pattern for pattern in patterns if "/" not in pattern}
@@ -239,7 +240,8 @@ def _loses_object_acls(statement: Statement) -> bool:
 def _drop_inapplicable(statement: Statement, actions: frozenset[str], patterns: set[str]) -> frozenset[str]:
     """Removes the actions that apply to none of the resource patterns, because dwd would reject such a statement.
 
-    In a Deny statement, a wildcard action is kept whole if any action that it matches applies.
+    A Deny statement may list a wildcard such as `s3:Get*`. If any action that matches it remains, all its actions are
+    kept.
     """
     if "Resource" in statement and all("/" in pattern for pattern in patterns):
         actions -= ON_BUCKETS
@@ -284,9 +286,10 @@ def _confine_to_anonymous(statements: list[Statement]) -> tuple[list[Statement],
 
     Returns the statements, and whether any Deny still applies to signed requests.
 
-    `mc anonymous` cannot remove an Allow that has an added condition. An Allow that `mc` might edit is therefore left
-    unrestricted, and also applies to users unless objects.minio_compatible is on. Every Deny is then left unrestricted
-    too, because users could otherwise get more access than the public.
+    MinIO's client command `mc anonymous` cannot remove an Allow that has an added condition. An Allow that this command
+    might edit is therefore left unrestricted. It then also applies to signed requests, unless the setting
+    `objects.minio_compatible` is on. If there is such an Allow, every Deny is left unrestricted too. Otherwise, signed
+    requests could get more access than anonymous ones.
     """
     denials = [statement for statement in statements if statement["Effect"] == "Deny"]
     shared = list(filter(_is_editable_by_mc, statements))

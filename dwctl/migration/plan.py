@@ -29,16 +29,17 @@ class Plan:
     steps: list[tuple[str, Callable[[], object]]] = field(default_factory=list)
     """The changes to make before objects are copied, as pairs of resource kind and function.
 
-    Their order ensures that an access key never has more rights than it should.
+    An access key is created only after its user's status, policies and groups are set. The key therefore never has more
+    rights than it should.
     """
     final_steps: list[tuple[str, Callable[[], object]]] = field(default_factory=list)
     """The changes to make after a bucket is copied, as pairs of bucket name and function.
 
-    These changes must wait because they could cause objects to be deleted or rejected.
+    Changes such as lifecycle rules and quotas must wait, because they could delete or reject objects during the copy.
     """
     notes: list[str] = field(default_factory=list)
     omissions: list[str] = field(default_factory=list)
-    """Items that cannot be migrated. The operator must accept them."""
+    """The items that cannot be migrated. The migration runs only if the operator passes --accept-omissions."""
     conflicts: list[str] = field(default_factory=list)
     """Existing resources that differ from the export. They block the migration."""
     _active_version: int | None = field(default=None, init=False)
@@ -50,7 +51,7 @@ class Plan:
         )
 
     def check(self, kind: str, document: str, bucket: str = "") -> CheckDocumentReply:
-        """Asks the cluster whether it would accept a document."""
+        """Asks the cluster whether it would accept a policy or bucket configuration document, without storing it."""
         request = self.client.configuration_pb.BucketDocumentRequest(bucket=bucket, kind=kind, document=document)
         return self.client.ask(self.client.configuration.CheckDocument, request)
 

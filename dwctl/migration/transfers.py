@@ -1,4 +1,8 @@
-"""Runs the jobs that copy the objects of a migration. The jobs run in the cluster, and continue if dwctl exits."""
+"""Runs the jobs that copy the objects of a migration from MinIO.
+
+An import job copies a bucket once, and a mirror job keeps copying its changes. The jobs run in the cluster, and
+continue if dwctl exits.
+"""
 
 from __future__ import annotations
 
@@ -46,8 +50,9 @@ class Transfers:
     def copy(self, buckets: Sequence[str], every_seconds: int) -> list[str]:
         """Imports each bucket that has no mirror yet, and starts mirroring it.
 
-        Returns the buckets left without a mirror because of MIRRORS_MAX. A mirror that uses another remote is replaced,
-        because that remote may point to a former address of the server.
+        Returns the buckets left without a mirror because of MIRRORS_MAX. A mirror is replaced if it uses a different
+        remote (the cluster's name for an external S3 server). That remote may point to a former address of the MinIO
+        server.
         """
         self._cancel((job for job in self._list_jobs(MIRROR) if job.arguments["remote"] != self._remote), buckets)
         mirrored, unmirrored = self.list_mirrored_buckets(), []
@@ -63,7 +68,8 @@ class Transfers:
         """Runs the final import of `buckets`, and yields each bucket once a full pass finds no difference.
 
         The running mirror and import jobs of `buckets` and `gone` are canceled first. `gone` names buckets that the
-        source no longer has. Buckets in `in_use` only receive missing data.
+        source no longer has. `in_use` names buckets whose migration finished earlier, so clients may already write to
+        them. These buckets only receive missing data.
         """
         self._cancel((job for kind in (MIRROR, IMPORT) for job in self._list_jobs(kind)), {*buckets, *gone})
         yield from self._import({name: {"in_use" if name in in_use else "delete": "yes"} for name in buckets})
@@ -101,9 +107,10 @@ class Transfers:
         return start_job(self._client, self._sink, kind, arguments)
 
     def _list_jobs(self, kind: str) -> Iterator[jobs_pb2.JobInfo]:
-        """Yields the migration's active jobs of this kind, whichever remote they use.
+        """Yields the active jobs of this kind that copy all versions of a whole bucket to a bucket with the same name.
 
-        All remotes are included because an overlooked job would keep replacing objects.
+        These are the jobs that a migration starts. They are matched whichever source server they name, because an
+        overlooked job would keep replacing objects.
         """
         client, request = self._client, self._client.jobs_pb.ListJobsRequest(kind=kind)
         while True:

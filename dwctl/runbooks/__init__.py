@@ -1,1 +1,4 @@
-"""Shows and follows runbook runs, and executes their scripts on the operator's machine."""
+"""Shows and follows runs of runbooks, which are multi-step operating procedures that the cluster executes.
+
+The script steps of a run are executed on the operator's machine.
+"""

@@ -33,8 +33,8 @@ ASK_SECONDS = 2.0
 OUTPUT_BYTES_MAX = 64 * 1024
 """The maximum number of bytes of a script's output that are sent to the cluster.
 
-The cluster redacts secrets, and stores much less than this. The limit is high so that no secret in the stored part is
-cut in two before it is redacted.
+The cluster redacts secrets, and then stores only a much shorter part of the output. A secret that this limit cuts in
+two might not be recognized. The limit is high so that such a cut falls outside the stored part.
 """
 
 

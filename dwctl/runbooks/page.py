@@ -59,7 +59,7 @@ def show_step(step: pb.RunbookStep) -> None:
 def show_markdown(text: str) -> None:
     """Prints a runbook's description, rendered as Markdown on a terminal.
 
-    Rendering could alter parameter values, but it is safe here because a description contains none.
+    Do not use it for text that contains parameter values, because Markdown rendering could alter them.
     """
     if text and sys.stdout.isatty():
         from rich.markdown import Markdown

@@ -75,7 +75,7 @@ def bar(value: float | None, cells: int = 10, *, high: float = 0.85) -> Cell:
 def sparkline(values: Iterable[float], cells: int, *, top: float | None = None) -> str:
     """Draws the last `cells` values as a sparkline, scaled to `top` or else to their maximum.
 
-    Only zero gets the lowest bar.
+    The lowest bar is reserved for zero, so that even a tiny value looks different from no activity.
     """
     shown = list(values)[-cells:] if cells > 0 else []
     highest = top or max(shown, default=0.0)

@@ -1,4 +1,4 @@
-"""Renders the header of `dwctl top`: health, traffic, latency, healing, and problems that need attention."""
+"""Renders the header of `dwctl top`: health, traffic, latency, data repair, and problems that need attention."""
 
 from __future__ import annotations
 

@@ -7,7 +7,10 @@ from dwd.base.escaping import escape_invisible
 from dwd.base.terminal import display_width
 
 ONE_WIDE = dict.fromkeys(map(ord, "▁▂▃▄▅▆▇█━╌─●▲…↑↓←→·"), "x")
-"""The single-width symbols that top draws. Listing them avoids most Unicode width lookups."""
+"""A translation table that replaces each single-width symbol of `dwctl top` with "x".
+
+Most lines are plain ASCII after this replacement, so measuring them needs no Unicode width lookups.
+"""
 
 
 def width_of_text(text: str) -> int:

@@ -1,4 +1,4 @@
-"""Lays out the header, panels and key hints for any screen size."""
+"""Lays out the header, panels and key hints of `dwctl top` for any screen size."""
 
 from __future__ import annotations
 
@@ -23,7 +23,10 @@ AIRY_LINES = 36
 """The minimum screen height at which a blank line is added above each panel."""
 FIGURE_CHARS = 16
 TURNS = {"nodes": 5, "shards": 2, "jobs": 2, "alerts": 2}
-"""The number of screen rows that each panel gets per round when the panels share out the screen. The default is one."""
+"""The number of table rows that each panel gets per turn when the free screen lines are assigned round-robin.
+
+A panel that is not listed gets one row per turn.
+"""
 HINTS = (
     ("q", "quit"),
     ("?", "keys"),

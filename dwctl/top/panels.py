@@ -49,7 +49,7 @@ class Row:
 
 @frozen
 class Panel:
-    """A table on the screen. `order` is the default sort column, and `headed` enables column headers."""
+    """A table on the screen. `order` is the index of the default sort column, and `headed` enables column headers."""
 
     name: str
     columns: tuple[Column, ...]
@@ -210,7 +210,10 @@ def _compute_lag(group: admin_pb2.GroupInfo) -> dict[str, int]:
 
 
 def _build_shard_row(group: admin_pb2.GroupInfo, shard: shards_pb2.ShardInfo | None, names: Mapping[str, str]) -> Row:
-    """Builds a Raft group's row. The control and audit groups have no load or size."""
+    """Builds a Raft group's row in the shards panel.
+
+    `shard` is None for the groups that hold cluster-wide state or the audit log. Their load and size are shown as "-".
+    """
     state = _GROUP_STATES.get(group_state(group), Cell("degraded", "yellow"))
     if shard is not None and shard.job and group.leader:
         state = Cell(_SHARD_JOBS.get(shard.job_kind, shard.job_kind), "cyan")

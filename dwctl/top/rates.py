@@ -20,7 +20,11 @@ HISTORY_MAX = 120
 
 @dataclass(slots=True, kw_only=True)
 class Flow:
-    """Request and byte rates per second. `durations` holds the request rate of each latency bucket in `bounds`."""
+    """Request and byte rates per second.
+
+    `refused` counts 4xx responses, and `failed` counts 5xx responses. `durations` holds the request rate of each
+    latency histogram bucket. `bounds` holds the upper bounds of those buckets, in seconds.
+    """
 
     refused: float = 0.0
     failed: float = 0.0
@@ -104,7 +108,7 @@ class Rates:
         }
 
     def document(self) -> dict[str, Any]:
-        """Returns the rates as a document. Byte rates exist per node, but not per operation."""
+        """Returns the rates as a dict for JSON output. Byte rates exist per node, but not per operation."""
 
         def with_bytes(flow: Flow) -> dict[str, Any]:
             return flow.document() | {"received_bytes_per_second": flow.received, "sent_bytes_per_second": flow.sent}

@@ -31,7 +31,7 @@ class View:
     focus: int = 0
     cursor: dict[str, str] = field(default_factory=dict)
     order: dict[str, tuple[int, bool]] = field(default_factory=dict)
-    """The sort column of a panel, and whether it is reversed."""
+    """Maps a panel's name to the index of its sort column, and whether the default sort direction is reversed."""
     wanted: str = ""
     typing: bool = False
     zoomed: bool = False

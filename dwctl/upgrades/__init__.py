@@ -1,1 +1,1 @@
-"""Helpers of `dwctl upgrade`: they find a node that supports upgrades, wait for rollbacks and render pages."""
+"""Helpers for `dwctl upgrade`, which find a node that supports upgrades, wait for rollbacks and format the output."""
