@@ -76,7 +76,7 @@ class GroupStatus:
     log_bytes: int
     configuration: Configuration
     members: tuple[MemberStatus, ...]
-    """All members, except that a learner in a relay tree lists only the voters and itself."""
+    """All members. In a group that uses relays to forward the log, a learner lists only the voters and itself."""
     snapshot: SnapshotProgress | None
     tail_doubt: bool
     """Whether recovery truncated a damaged write at the end of the log.

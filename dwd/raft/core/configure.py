@@ -1,17 +1,18 @@
-"""Validates and appends membership changes.
+"""Validates and appends Raft membership changes.
 
-A configuration takes effect as soon as it is appended. Majorities of consecutive configurations overlap, because they
-differ by at most one voter or one of them is joint. This is safe only if the earlier one is committed. A leader
-therefore accepts a change only after it commits an entry in its own term. No other change may be in flight, and the
-configuration must not be joint.
+A configuration takes effect as soon as it is appended. Safety requires that the majorities of any two configurations in
+use overlap. Two consecutive configurations always do, because they differ by at most one voter or one of them is joint.
+A third might not, so each configuration must be committed before the next is appended. A leader therefore accepts a
+change only after it commits an entry in its own term. No other change may be in flight, and the configuration must not
+be joint.
 
 Changing several voters at once requires a joint configuration, in which decisions need both the old and the new
 majority. The leader enters it with one entry. Once that commits, the current leader automatically appends a second
 entry to leave it. Learners do not vote, so they are added and removed directly.
 
 Source: Ongaro & Ousterhout 2014, section 6 and figure 11. Ongaro's thesis 4.1-4.4: single voters (4.1), learners
-(4.2.1), removed leaders (4.2.2), joint consensus (4.3). The thesis lacks the own-term condition: D. Ongaro, "bug in
-single-server membership changes", raft-dev mailing list, 2015-07-10.
+(4.2.1), removed leaders (4.2.2), joint consensus (4.3). The thesis does not require a committed entry in the leader's
+own term. That rule is from D. Ongaro, "bug in single-server membership changes", raft-dev mailing list, 2015-07-10.
 """
 
 from __future__ import annotations
@@ -256,7 +257,11 @@ def _demote(present: Configuration, replica: ReplicaId) -> list[Member]:
 
 
 def _replace_lost(present: Configuration, member: Member, leader: ReplicaId) -> list[Member]:
-    """Replaces a lost replica with a learner. A witness has no data to catch up on, so its replacement is a witness."""
+    """Replaces a lost replica with a new learner on the same node.
+
+    A lost witness (a voter without a state machine) is replaced with a witness instead, since it has no data to catch
+    up on.
+    """
     lost = present.find_on_node(member.node)
     if lost is None:
         raise NotFound("raft.no_member", "this node has no replica of the group")

@@ -1,4 +1,4 @@
-"""Builds a replica's status from its state."""
+"""Builds the status report (`NodeStatus`) of a Raft replica from its internal state."""
 
 from __future__ import annotations
 

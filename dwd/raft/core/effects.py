@@ -1,4 +1,7 @@
-"""The I/O that the Raft core asks its host to perform."""
+"""Describes the I/O that a Raft replica needs, such as writing entries and sending messages.
+
+The Raft algorithm (the core) does no I/O itself. It returns `Effects` to the host, which runs all replicas of a node.
+"""
 
 from __future__ import annotations
 
@@ -56,7 +59,10 @@ class Fetch:
 
 @frozen
 class Dropped:
-    """Reports that `count` messages from `source` were dropped. Source 0 stands for several senders."""
+    """Reports that `count` messages from the replica `source` were dropped.
+
+    If there are too many senders to count separately, the rest are combined under `source` 0.
+    """
 
     refusal: Refusal
     source: ReplicaId

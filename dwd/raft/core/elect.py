@@ -22,8 +22,9 @@ from dwd.raft.core.waiting_reads import LeaderReads
 def may_campaign(state: State) -> bool:
     """Returns whether this replica may campaign.
 
-    No replica campaigns if the host forbids it to lead. Otherwise, voters with a positive priority may campaign.
-    Witnesses and voters with priority 0 may campaign only when their log is needed (`witness.py`).
+    No replica campaigns while `allow_leading` has forbidden it to lead. Otherwise, voters with a positive priority may
+    campaign. Voters with priority 0 and witnesses (voters without a state machine) campaign only as a last resort. They
+    do so when their log holds entries that a candidate lacks (`witness.py`).
     """
     if not state.may_lead:
         return False
@@ -211,7 +212,8 @@ def count_votes(state: State) -> None:
 def _is_won(state: State, half: Half) -> bool:
     """Returns whether the candidate has won among the voters in `half`.
 
-    It needs either every vote, or a majority made up of voters whose log tails are verified (`unverified_tail`).
+    It needs either every vote, or a majority made up of voters whose logs are known to be complete. After a crash, a
+    voter may have lost the end of its log (`unverified_tail`).
     """
     granted = [vote for vote in state.votes.values() if vote.granted and vote.source in half]
     trusted = sum(1 for vote in granted if not vote.doubtful)

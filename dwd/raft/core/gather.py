@@ -1,4 +1,4 @@
-"""Collects pending work into an `Effects`, and handles reports of durable writes."""
+"""Collects a Raft replica's pending I/O into an `Effects` object, and handles reports that writes are durable."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ from dwd.raft.core.types import HardState, WriteId
 _T = TypeVar("_T")
 
 COMMIT_LAG_MAX = 1024
-"""How many entries the stored commit index may lag behind before it is written along with the next entries.
+"""How many entries the commit index on disk may lag behind the actual one. It is then saved with the next entries.
 
-Storing the commit index only speeds up restarts.
+The lag is safe, because the saved commit index only speeds up restarts.
 """
 
 
@@ -107,8 +107,8 @@ def _take_hard_state(state: State, *, has_entries: bool) -> HardState | None:
 def record_persisted(state: State, write: WriteId) -> None:
     """Marks all effects up to `write` as durable.
 
-    Votes and vote requests are sent only after the hard state has been written twice. If these effects included the
-    first write, this schedules the second.
+    Votes and vote requests are sent only after the term and vote have been written twice (`outbox.py` explains why). If
+    these effects included the first write, this function schedules the second.
     """
     outbox = state.outbox
     if write > outbox.last_write:

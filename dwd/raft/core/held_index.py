@@ -1,7 +1,8 @@
-"""Computes how much of the log a witness may discard. A witness is a voter with a log but no data (`witness.py`).
+"""Computes how much of the log a witness may discard.
 
-In a group that tolerates f failures, an entry that f + 1 data voters have stored survives any f failures. The witness
-no longer needs to keep such an entry.
+A witness is a voter that keeps the log but has no state machine (`witness.py`). Suppose that a group tolerates f
+failures. An entry that f + 1 voters other than witnesses have stored then survives any f failures, so the witness need
+not keep it.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Checks invariants after every step, cheaply enough for production.
+"""Checks a Raft replica's invariants after every step, cheaply enough for production.
 
-Log matching, leader append-only and one leader per term are checked where they could break: `receive_append`,
-`State.truncate_after`, `LogView.append` and `step`.
+Three Raft properties are checked elsewhere, in the code that could violate them: log matching, leader append-only, and
+one leader per term. See `receive_append`, `State.truncate_after`, `LogView.append` and `step`.
 """
 
 from __future__ import annotations
@@ -32,7 +32,10 @@ def check(state: State) -> None:
 
 
 def _check_role(state: State) -> None:
-    """Raises InvariantViolation if the configuration lists a witness as a data replica, or the reverse."""
+    """Raises InvariantViolation if the configuration and this replica disagree on whether it is a witness.
+
+    A witness is a voter that has no state machine.
+    """
     state.checked_configuration = state.configurations.index
     member = state.configuration.find(state.replica)
     if member is not None and (member.role is MemberRole.WITNESS) != state.witness:

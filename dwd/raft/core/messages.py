@@ -91,7 +91,10 @@ class Heartbeat:
     commit: LogIndex
     round: int
     held: LogIndex = ZERO_INDEX
-    """The index up to which a witness may discard entries, because enough data voters store them (`witness.py`)."""
+    """The index up to which a witness may discard entries, because enough other voters store them.
+
+    A witness is a voter that keeps the log but has no state machine (`witness.py`).
+    """
     leader: ReplicaId = NO_REPLICA
     """The leader on whose behalf a relay sends this message, or 0 if the leader sends it."""
     fan_out: int = 0
@@ -107,7 +110,7 @@ class HeartbeatReply:
     term: Term
     round: int
     reluctant: bool = False
-    """Whether the sender currently has trouble writing, and so should not be made leader."""
+    """Whether the sender should not be made leader, because it cannot write to disk or is forbidden to lead."""
     lease: bool = False
     """Whether the sender promises not to vote for another replica within the minimum election timeout (`lease.py`)."""
     below: Report = ()
@@ -135,8 +138,8 @@ class ReadReply:
     `refused` means that the leader could not confirm its leadership. `index` is then normally 0, and the reader
     retries.
 
-    A refusal carries an index in one case only: the reader may have lost its log tail, and its vote in that state
-    helped elect this leader (`unverified_tail`).
+    In one case, a refusal does carry an index. The reader may have lost the end of its log, and in that state it voted
+    for this leader. The `unverified_tail` module explains how the reader uses the index.
     """
 
     source: ReplicaId
@@ -149,7 +152,7 @@ class ReadReply:
 
 @frozen
 class SnapshotOffer:
-    """Tells a target that lags too far to catch up from the log to fetch this snapshot from the sender's node."""
+    """Tells the target to fetch this snapshot from the sender's node, because the log cannot catch it up."""
 
     source: ReplicaId
     target: ReplicaId

@@ -1,7 +1,8 @@
-"""One replica of one Raft group: a thin facade over the other modules of this package.
+"""Defines `Node`, one replica of one Raft group. It is a thin facade over the other modules of this package.
 
-Only the host's loop calls it, never concurrently. Nothing here blocks or performs I/O. After any call, take the effects
-while `has_effects()` is true, and process them as `Effects` describes.
+Only the host, which runs all replicas of a machine, calls it, and never concurrently. Nothing here blocks or performs
+I/O. Instead, the I/O is returned to the caller. After any call, call `take_effects()` while `has_effects()` is true,
+and process each result as `Effects` describes.
 """
 
 from __future__ import annotations
@@ -162,7 +163,10 @@ class Node:
             check(self._state)
 
     def allow_relays(self, *, allowed: bool) -> None:
-        """Records whether every member's release supports relays and the large groups that need them."""
+        """Records whether every member runs a release that supports relays.
+
+        A relay is a member that forwards the leader's log to learners. Large groups need relays (`relay.py`).
+        """
         self._state.may_relay = allowed
 
     @property

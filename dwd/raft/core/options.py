@@ -33,7 +33,7 @@ class NodeOptions:
     apply_bytes_max: int = 16 * MIB
     """The size limit for committed entries that were passed to the host and not yet reported as applied."""
     cache_bytes_max: int = 8 * MIB
-    """The size limit for caching durable, applied entries, which slightly lagging followers still need."""
+    """The size limit for keeping durable, applied entries in memory, to serve followers that lag slightly."""
     pending_reads_max: int = 10_000
     """The most local and remote reads that may wait for a heartbeat round."""
     lease_reads: bool = False

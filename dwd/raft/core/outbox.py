@@ -1,9 +1,11 @@
-"""Buffers the core's output until the host takes it, and tracks the writes in flight.
+"""Buffers a Raft replica's outgoing messages and other output until they are collected as `Effects`.
 
-A vote or candidacy is written twice, in separate log batches, before it is sent. After a crash, recovery may truncate
-the last batch without knowing whether it was synced. That batch must therefore never hold the only record of a sent
-vote. Entries need no second write, because the leader can send them again (`unverified_tail`). A forgotten vote cannot
-be recovered, and the replica could vote twice in one term.
+It also tracks the log writes that are not yet durable.
+
+A replica writes its vote to disk twice, in separate log batches, before it sends a vote or a vote request. After a
+crash, recovery may truncate the last batch without knowing whether it was synced. If that batch held the only record of
+a sent vote, the replica could vote twice in one term. Entries need no second write, because the leader can send them
+again (`unverified_tail`).
 """
 
 from __future__ import annotations

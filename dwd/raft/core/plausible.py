@@ -25,7 +25,7 @@ from dwd.raft.core.messages import (
 
 INDEX_MAX = 2**62
 TERM_JUMP_MAX = 2**40
-"""The largest accepted term increase. It exceeds the number of elections that a replica can have missed."""
+"""The largest accepted term increase. No replica can have missed this many elections."""
 ENTRIES_MAX = 65_536
 ENTRIES_BYTES_MAX = 64 * MIB
 

@@ -14,7 +14,10 @@ from dwd.raft.core.types import Entry, EntryKind, ProposalId, Role
 
 
 def propose(state: State, items: Sequence[tuple[ProposalId, bytes]], *, unix_ms: int) -> None:
-    """Appends each item as one entry, or refuses it. An oversized item is accepted if nothing is uncommitted."""
+    """Appends each item as one log entry, or refuses it.
+
+    An item that exceeds the limit on uncommitted bytes can still be accepted while no other entry is uncommitted.
+    """
     if state.role is not Role.LEADER:
         refuse(state, [proposal for proposal, _ in items], state.make_not_leader_error())
         return
@@ -59,7 +62,10 @@ def refuse(state: State, proposals: Sequence[ProposalId], error: DwError) -> Non
 
 
 def find_proposal_error(state: State) -> Busy | None:
-    """Returns the error for proposals during a leadership transfer (thesis 3.10) or on a witness, else None."""
+    """Returns the error with which the leader must refuse proposals now, or None.
+
+    It refuses them during a leadership transfer (thesis 3.10), and if it is a witness, which has no state machine.
+    """
     if state.transfer is None and not state.witness:
         return None
     return Busy(TRANSFERRING, "a leadership transfer is in progress", hint="try again", group=state.group)

@@ -1,11 +1,11 @@
-"""Decides when an idle group may quiesce, that is, stop ticking and sending heartbeats.
+"""Decides when an idle Raft group may quiesce, that is, stop its timer ticks and heartbeats.
 
 This module also resets a replica's timers when the group wakes.
 
-A leader may quiesce once nothing is in flight, and every member not known to be down has applied the whole log. Without
-heartbeats, nobody would notice a lagging member. A follower agrees only if its log ends at the same position as the
-leader's. The host does not call `tick` on a quiescent group, and watches the leader's liveness itself
-(`dwd.raft.host.hibernation`).
+A leader may quiesce once nothing is in flight, and every member has applied the whole log, except those known to be
+down. A lagging member must catch up first, because nobody would notice its lag without heartbeats. A follower agrees
+only if its log ends at the same position as the leader's. The host, which runs all groups of a node, does not call
+`tick` on a quiescent group. It watches the leader's liveness itself (`dwd.raft.host.hibernation`).
 
 Source: the quiescence of CockroachDB's replicas (pkg/kv/kvserver/replica_raft_quiesce.go: all followers up to date or
 on nodes that are not live) and TiKV's hibernating regions, which ask the followers first.

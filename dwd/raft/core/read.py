@@ -1,4 +1,4 @@
-"""Implements ReadIndex: linearizable reads that do not write to the log.
+"""Implements Raft's ReadIndex: linearizable reads that do not write to the log.
 
 The leader notes its commit index, sends a round of heartbeats, and returns that index once a majority replies. This
 proves that it was still leader after the read arrived. A read therefore joins only a round that starts after its
@@ -13,7 +13,8 @@ In a large group, a learner asks its relay, the learner that forwards the log to
 read to its own next request. It forwards others' reads at most once per tick, so the leader's load does not grow with
 the number of learners.
 
-A leader with a valid lease skips the round (`lease.py`). A witness has no data, and serves no reads.
+A leader with a valid lease skips the round (`lease.py`). A witness is a voter without a state machine, so it serves no
+reads.
 
 Source: Ongaro's thesis, 6.4.
 """
@@ -70,7 +71,8 @@ def _refuse_reads(state: State, reads: Iterable[WaitingRead], error: DwError) ->
 def receive_read_request(state: State, request: ReadRequest) -> None:
     """Starts a read on behalf of a follower or learner.
 
-    A replica that lost its log tail sends the same request to have its log confirmed (`unverified_tail`).
+    A replica that may have lost the end of its log in a crash also sends a read request, with `doubtful` set. The reply
+    tells it up to which index it must catch up (`unverified_tail`).
     """
     if state.role is not Role.LEADER or request.source not in state.progress:
         _receive_relayed_request(state, request)
@@ -171,8 +173,8 @@ def begin_round(state: State) -> None:
 def _get_confirming_replica(state: State, waiting: WaitingRead) -> ReplicaId:
     """Returns the replica that already counts as confirming the leader for this read.
 
-    This is normally the requester. A requester with an unverified log tail does not count, so the leader is returned
-    instead.
+    This is normally the requester. A requester that may have lost the end of its log does not count
+    (`unverified_tail`). The leader itself is then returned.
     """
     return state.replica if waiting.index_min else waiting.source
 
@@ -242,10 +244,11 @@ def _pass_on(state: State, waiting: WaitingRead) -> None:
 
 
 def _start_request(state: State) -> None:
-    """Sends one request for all waiting reads, unless a request is in flight.
+    """Sends one request upstream for all waiting reads, unless a request is in flight.
 
     The request uses the ID of a local read, or a random ID if all reads came from learners. It must not use a learner's
-    ID, because learners reuse their IDs on retry. A late reply could then answer reads that arrived after it.
+    ID, because learners reuse their IDs on retry. If two requests had the same ID, a late reply to the first could
+    answer newer reads with a stale index.
     """
     reads = state.peer_reads
     if reads.joined or not reads.waiting:

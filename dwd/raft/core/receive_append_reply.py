@@ -40,8 +40,9 @@ def receive_append_reply(state: State, reply: AppendReply) -> None:
 def _handle_rejection(state: State, progress: Progress, reply: AppendReply) -> None:
     """Handles a rejected Append by probing the peer at the last position where the two logs can match.
 
-    A replica with an unverified tail also rejects, and reports its position. Replication continues from there. If that
-    position has not changed, the next probe waits for a heartbeat.
+    A peer that may have lost the end of its log replies with a rejection even to an Append that it stored
+    (`unverified_tail`). The rejection reports its position, and replication continues from there. If that position has
+    not changed, the next probe waits for a heartbeat.
     """
     if progress.state is ProgressState.SNAPSHOT and reply.hint_index < state.log.base.index:
         return

@@ -16,7 +16,8 @@ from dwd.raft.core.state import State
 def receive_heartbeat(state: State, heartbeat: Heartbeat) -> None:
     """Adopts the leader's commit index and replies to the heartbeat.
 
-    A replica with an unverified log tail replies with round 0, so that its reply confirms no read.
+    A replica that may have lost the end of its log in a crash replies with round 0 (`unverified_tail`). The leader does
+    not count such a reply when it confirms its leadership for reads.
     """
     state.timers.election = 0
     state.held, state.fan_out = heartbeat.held, heartbeat.fan_out

@@ -1,4 +1,7 @@
-"""Handles a HeartbeatReply. Source: thesis 6.2 (check-quorum), 6.4 (rounds of reads)."""
+"""Handles a peer's reply to a heartbeat.
+
+Source: Ongaro's thesis, 6.2 (check-quorum) and 6.4 (heartbeat rounds for ReadIndex).
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,10 @@ from dwd.raft.core.types import Role
 
 
 def receive_heartbeat_reply(state: State, reply: HeartbeatReply) -> None:
-    """Counts the reply toward its read round, and retries probes, Appends and snapshot offers that may be lost."""
+    """Counts the reply toward the majority that pending reads wait for.
+
+    The reply also shows that the peer is reachable, so any probe, Append or snapshot offer that may be lost is resent.
+    """
     progress = state.progress.get(reply.source)
     if progress is None:
         return

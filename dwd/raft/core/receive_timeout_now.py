@@ -13,8 +13,8 @@ from dwd.raft.core.state import State
 def receive_timeout_now(state: State, message: TimeoutNow) -> None:
     """Starts an election immediately.
 
-    A replica that may not campaign, cannot write or has an unverified log tail ignores the message. The leader's
-    transfer then times out.
+    A replica ignores the message if it may not campaign, cannot write to disk, or may have lost the end of its log. The
+    leadership transfer then times out.
     """
     del message
     if may_campaign(state) and not state.hindered and state.doubt is None:

@@ -1,4 +1,6 @@
-"""Handles a VoteReply. `step` has already handled any later term.
+"""Handles a reply to a request for a vote or pre-vote.
+
+If the reply has a later term, the `step` module has already adopted that term where Raft requires it.
 
 Source: Ongaro & Ousterhout 2014, 5.2.
 """

@@ -5,10 +5,10 @@ In a large group, the learners form a tree. The leader then sends only to the vo
 A relay is a learner with children in that tree (`tree.py`). It replicates to them like a leader (`replicate.py`,
 `snapshot.py`), and batches their reads with its own (`read.py`). It also reports to its parent which learners below it
 respond. If a learner is missing from these reports, an ancestor or the leader replicates to it directly until it
-reappears. This bypasses a relay that is dead, cut off, out of space or unsure of its log, without any coordination.
+reappears. A failed relay is thus bypassed without any coordination. It may be dead, unreachable or out of disk space,
+or may have lost the end of its log.
 
 Invariants:
-
 * A relay forwards only committed entries, so the leader has them too and could have sent the same messages.
 * Relay reports never commit entries or confirm reads. Voters replicate directly from the leader, and ignore relays.
 """

@@ -137,7 +137,7 @@ def send_heartbeats_to(state: State, peers: Iterable[ReplicaId], *, roll_call: b
 
 
 def _get_held_index(state: State) -> LogIndex:
-    """Returns the index up to which witnesses may compact their logs."""
+    """Returns the index up to which witnesses (voters without a state machine) may compact their logs."""
     return (
         compute_discardable_index(state) if state.configurations.witnesses and state.role is Role.LEADER else ZERO_INDEX
     )

@@ -20,8 +20,8 @@ from dwd.raft.core.types import NO_REPLICA, Configuration, Role, SnapshotMeta
 def offer_snapshot(state: State, target: ReplicaId) -> None:
     """Offers `target` a snapshot at the position where the log was compacted.
 
-    The file that the target then fetches may be newer, in which case the file's position applies. A witness has no
-    file, so it offers snapshots only to other witnesses.
+    The file that the target then fetches may be newer, in which case the file's position applies. A witness is a voter
+    without a state machine. It has no file to send, so it offers snapshots only to other witnesses.
     """
     if state.witness and target not in state.configurations.witnesses:
         return
@@ -46,7 +46,11 @@ def receive_offer(state: State, message: SnapshotOffer) -> None:
 
 
 def _supersedes(new: SnapshotOffer, running: SnapshotOffer | None) -> bool:
-    """Returns whether `new` replaces the running transfer. One relay never cancels another's transfer."""
+    """Returns whether the offer `new` replaces the snapshot download that is running.
+
+    A newer snapshot from the same sender does, and so does an offer from the leader if another replica is sending. An
+    offer from a relay (a learner that forwards the log) never interrupts a download from another sender.
+    """
     if running is None:
         return True
     return running.snapshot.index < new.snapshot.index if running.source == new.source else new.leader == NO_REPLICA
@@ -82,10 +86,10 @@ def can_replace_machine(state: State, meta: SnapshotMeta) -> bool:
 
 
 def adopt_replaced_machine(state: State, meta: SnapshotMeta) -> tuple[tuple[LogIndex, Configuration], ...]:
-    """Advances the commit and applied indexes to `meta`, the position of a newly replaced state machine. That position
-    is always committed.
+    """Advances the commit and applied indexes to `meta`, the position of the replacement state machine.
 
-    Returns the configurations among the skipped entries.
+    That position is committed, because a state machine holds only committed entries. Returns the configurations among
+    the skipped entries.
     """
     if not can_replace_machine(state, meta):
         raise InvariantViolation("the log does not continue from the state machine's position", index=meta.index)

@@ -1,7 +1,7 @@
-"""The mutable state of one replica.
+"""Defines the mutable state of one Raft replica.
 
-The Raft rules are functions over it, with one module per message or decision. Its own methods only keep its fields
-consistent.
+The Raft rules are functions that operate on `State`, with one module per message or decision. The methods of `State`
+only keep its fields consistent.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class UnverifiedTail:
     voted_term: Term = ZERO_TERM
     """The last term in which this replica cast a new vote since startup. A repeated vote does not count."""
     request: ReadId | None = None
-    """The confirmation request in flight."""
+    """The ID of the pending request that asks the leader to confirm this replica's log."""
     request_ticks: int = 0
     confirm_at: LogIndex | None = None
     """The index that the current leader confirmed. The tail is verified once the log matches up to it."""
@@ -71,7 +71,10 @@ class Timers:
     gone: ReplicaId = NO_REPLICA
     """The most recently lost leader. Candidates do not wait for it to campaign first."""
     quiet: int = 0
-    """The ticks left until this replica may vote. It may have granted a lease before it restarted (`lease.py`)."""
+    """The ticks left after startup until this replica may vote.
+
+    Before the restart, it may have promised a leader not to vote for another candidate yet (`lease.py`).
+    """
     lateness: int = 0
     """A score that grows while ticks arrive late, and falls while they are on time (`tick.py`)."""
 
@@ -96,7 +99,7 @@ class State:
     needed: bool = False
     """Whether this witness may campaign, because a regular voter needs entries from its log to win an election."""
     held: LogIndex = ZERO_INDEX
-    """The index up to which this witness may discard entries. The leader reports that enough data voters have them."""
+    """The index up to which this witness may discard entries, because enough voters with a state machine have them."""
     clock: Clock | None = None
     """Used only for leases."""
     role: Role = Role.FOLLOWER
@@ -104,7 +107,10 @@ class State:
     """Whether this replica may lead. It may not while the host distrusts its state or clock, but it still votes."""
     leader: ReplicaId = NO_REPLICA
     feeder: ReplicaId = NO_REPLICA
-    """The upstream replica, either the leader or a relay. Replies and read requests go there."""
+    """The replica that sends this replica the log. Replies and read requests go there.
+
+    It is either the leader or a relay, which is a learner that forwards the log to other learners (`relay.py`).
+    """
     may_relay: bool = True
     """Whether relays may be used. It is False while any member may run a release without relay support."""
     fan_out: int = 0
@@ -119,7 +125,7 @@ class State:
     outbox: Outbox = field(default_factory=Outbox)
     votes: dict[ReplicaId, VoteReply] = field(default_factory=dict)
     sworn: frozenset[ReplicaId] = frozenset()
-    """The replicas whose votes elected this leader while their log tails were unverified (`unverified_tail.py`)."""
+    """The replicas that voted for this leader while their logs were possibly incomplete (`unverified_tail.py`)."""
     progress: dict[ReplicaId, Progress] = field(default_factory=dict)
     """The peers that this replica replicates to. On a leader, these are all members not served by a relay."""
     term_start: LogIndex = ZERO_INDEX
@@ -141,7 +147,7 @@ class State:
     lease_barred: bool = False
     """Whether leases are invalid for the rest of this term, because this leader has sent TimeoutNow."""
     hindered: bool = False
-    """This node could not write at the last tick."""
+    """Whether this node could not write its log or state at the last tick, for example because the disk is full."""
     offer: SnapshotOffer | None = None
     """The snapshot that the host is fetching."""
     peer_reads: PeerReads = field(default_factory=PeerReads)

@@ -1,4 +1,4 @@
-"""The status that a replica reports to operators and the membership reconciler."""
+"""Defines the status that a Raft replica reports to operators, and to the code that changes group membership."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class PeerStatus:
     reluctant: bool
     """The peer reported that it prefers not to lead."""
     relayed: bool = False
-    """A relay replicates to this peer, so these values come from relay reports (`relay.py`)."""
+    """Whether the peer gets the log from a learner (a relay). These values then come from the relay's reports."""
 
 
 @frozen
@@ -56,7 +56,7 @@ class NodeStatus:
     configuration_pending: bool = False
     """The entry at `configuration_index` is not committed yet."""
     tail_doubt: bool
-    """Whether the log tail is unverified, so the log may lack entries that this replica acknowledged.
+    """Whether a crash may have removed entries that this replica acknowledged from the end of its log.
 
     Until a leader confirms the log, the replica acknowledges nothing, and its vote counts only in a unanimous election.
     If this persists, the group has lost quorum (`unverified_tail`).
@@ -64,7 +64,7 @@ class NodeStatus:
     uncommitted_bytes: int
     witness: bool
     held: LogIndex
-    """The index up to which a witness may compact its log."""
+    """The index up to which a witness (a voter without a state machine) may compact its log."""
     transferring: ReplicaId
     """The target of the running leadership transfer, or 0."""
     peers: tuple[PeerStatus, ...]

@@ -1,7 +1,9 @@
-"""Checks an incoming message's sender and term, then dispatches it to its handler.
+"""Checks an incoming Raft message's sender and term, then dispatches the message to its handler.
 
-Source: Ongaro & Ousterhout 2014, 5.1 and figure 2 (Rules for servers: a later term makes a follower; a stale one is
-refused). Replies from non-members are dropped, so a removed replica's later term deposes nobody (thesis 4.2.3).
+A later term turns this replica into a follower, and a message with an earlier term is refused. Replies from non-members
+are dropped, so that a removed replica with a later term cannot depose the leader.
+
+Source: Ongaro & Ousterhout 2014, 5.1 and figure 2 (Rules for servers); Ongaro's thesis 4.2.3.
 """
 
 from __future__ import annotations
@@ -91,7 +93,8 @@ def _check_reply(state: State, message: Message) -> Refusal | None:
 def _follow_leader(state: State, message: FromLeader) -> Refusal | None:
     """Becomes a follower of the leader that sent this message, directly or through a relay.
 
-    Voters and the leader drop relayed messages. A relay may not know yet that its learner was promoted.
+    A relay is a learner that forwards the log to other learners. Voters and the leader drop relayed messages. They may
+    still receive some, from a relay that does not yet know that their role has changed.
     """
     leader = message.source
     if not isinstance(message, TimeoutNow) and message.leader != NO_REPLICA:

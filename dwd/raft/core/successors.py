@@ -15,13 +15,18 @@ from dwd.raft.core.types import Member, MemberRole
 
 
 def may_lead(state: State, member: Member) -> bool:
-    """Returns whether the member may lead: it is a voter with a priority above 0, not a witness, and not leaving."""
+    """Returns whether the member may lead.
+
+    It must be a voter that has a state machine and a priority above 0. In a joint configuration, it must be among the
+    new voters.
+    """
     return member.role is MemberRole.VOTER and member.priority > 0 and member.replica in state.configurations.halves[0]
 
 
 def iter_successors(state: State, *, reluctant: bool = False) -> Iterator[tuple[Member, Progress]]:
-    """Yields the voters that may lead, respond, and can catch up from the log. `reluctant` includes those that prefer
-    not to lead.
+    """Yields the voters that may lead, are responsive, and need no snapshot to catch up.
+
+    Voters that reported that they should not lead for now are included only if `reluctant` is true.
     """
     for member in state.configuration.members:
         progress = state.progress.get(member.replica)

@@ -28,9 +28,9 @@ from dwd.raft.core.types import MemberRole
 def mark_delayed_voters(state: State) -> None:
     """Marks the voters that the latest commit did not need, so their appends can be delayed.
 
-    Learners are never delayed, since they must catch up. Nor are voters of higher priority, since they must take over.
-    If the group has witnesses, only witnesses are delayed. A data voter can then replace a dead leader without needing
-    entries from a witness.
+    Learners are never delayed, since they must catch up. Voters with a higher priority than the leader are not delayed
+    either, since they should take over. A witness is a voter without a state machine. If the group has witnesses, only
+    they are delayed. Any other voter can then replace a dead leader without needing entries from a witness.
 
     No peer is delayed if one of the up-to-date voters would not campaign. If the leader died, that voter would refuse
     its vote to the delayed voters, whose logs are shorter.

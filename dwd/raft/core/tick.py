@@ -13,7 +13,7 @@ from dwd.raft.core.state import State
 from dwd.raft.core.types import NO_REPLICA, Role
 
 HINDERED_PATIENCE = 3
-"""The election timeout multiplier for a replica that cannot write."""
+"""The election timeout multiplier for a replica that cannot write to its disk, so that others campaign first."""
 
 
 PROOF_HEARTBEATS = 2
@@ -86,10 +86,10 @@ def _tick_progress(state: State) -> None:
 
 
 def _account_for_pause(state: State, missed: int) -> None:
-    """Counts a leader's process pause as time in which its peers were silent. They may have elected another leader
-    meanwhile.
+    """Counts the `missed` ticks of a paused leader process as time in which its peers were silent.
 
-    Followers ignore their own pauses, which would otherwise trigger elections.
+    The peers may have elected another leader during the pause. A follower does not count its own pauses, because that
+    would trigger needless elections.
     """
     if not missed:
         return

@@ -5,8 +5,9 @@ transfer, since voters with a live leader would otherwise ignore them. After the
 aborts the transfer and accepts proposals again.
 
 Source: Ongaro's thesis, 3.10; 4.2.3 (the transfer flag).
-
-Hazard: the target may campaign long after the transfer was aborted, so leases end for this term (`lease.py`).
+Hazard: a delayed TimeoutNow may make the target campaign long after the transfer was aborted. It could then win while
+the leader's read lease seems valid. A leader that has sent TimeoutNow therefore uses no lease for the rest of its term
+(`lease.py`).
 """
 
 from __future__ import annotations
@@ -26,10 +27,10 @@ REST_TIMEOUTS = 10
 
 
 def begin(state: State, target: ReplicaId | None) -> None:
-    """Starts a transfer to `target`, or to the voter that can take over soonest. If `target` is this replica, the
-    running transfer is aborted instead.
+    """Starts a leadership transfer to `target`. If `target` is None, picks the voter that can take over soonest.
 
-    Raises NotLeader, NotFound, Conflict or SafetyRefused.
+    If `target` is this replica, the running transfer is aborted instead. Raises NotLeader, NotFound, Conflict or
+    SafetyRefused.
     """
     if state.role is not Role.LEADER:
         raise state.make_not_leader_error()

@@ -1,4 +1,6 @@
-"""The core's value types: entries, configurations and persistent state.
+"""Defines the value types of the Raft algorithm: log entries, configurations and persistent state.
+
+The host, mentioned below, is the component that runs a node's replicas and performs their I/O.
 
 Source: Ongaro & Ousterhout 2014, figure 2; Ongaro's thesis, chapter 4 (configurations are log entries).
 """
@@ -14,7 +16,7 @@ from dwd.base.ids import LogIndex, NodeId, ReplicaId, Stamp, Term
 ProposalId = NewType("ProposalId", int)
 """Identifies a proposal until its outcome is known. The host keeps it unique per replica since boot."""
 ReadId = NewType("ReadId", int)
-"""Identifies a read. The host includes its boot ID, so replies from before a restart never match."""
+"""Identifies a read. The ID includes a value that changes at each restart, so older replies never match."""
 WriteId = NewType("WriteId", int)
 """The sequence number of a batch of writes and messages (`Effects`) that a Raft node hands to its host.
 
@@ -32,7 +34,7 @@ class EntryKind(IntEnum):
 
 @frozen
 class Entry:
-    """One slot of the log. `stamp` is set by the leader: max(its clock, last stamp in the log + 1)."""
+    """A log entry. The leader sets the timestamp `stamp` to max(its clock, the previous entry's timestamp + 1)."""
 
     index: LogIndex
     term: Term

@@ -79,7 +79,10 @@ def _verify_if_matched(state: State) -> None:
 
 
 def request_tail_confirmation(state: State) -> None:
-    """Asks the leader to confirm the tail, and retries since messages get lost. Runs on each tick and heartbeat."""
+    """Asks the leader to confirm the log tail. It runs for each heartbeat that the replica receives.
+
+    The request is repeated after the minimum election timeout, in case it or its reply was lost.
+    """
     doubt = state.doubt
     if doubt is None or state.role is not Role.FOLLOWER or state.leader == NO_REPLICA:
         return

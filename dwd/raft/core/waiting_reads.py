@@ -17,7 +17,10 @@ class WaitingRead:
     source: ReplicaId
     read: ReadId
     index_min: LogIndex
-    """The minimum index to reply with. For a replica that lost its tail, it is the leader's last index."""
+    """The minimum read index to reply with.
+
+    It is 0, unless the requester may have lost the end of its log. It is then the leader's last log index.
+    """
 
 
 @dataclass(slots=True)

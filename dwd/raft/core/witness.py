@@ -1,4 +1,6 @@
-"""Handles voters that lead only temporarily: witnesses, which have a log but no data, and priority 0 voters.
+"""Handles the voters that lead only temporarily: witnesses, and voters with priority 0.
+
+A witness keeps the log but has no state machine. All other voters are called data voters here.
 
 A witness votes and acknowledges like any voter, but serves no proposals or reads. Normally it never campaigns. It does
 so only after refusing its vote to a data voter with an outdated log. The witness may then hold the only surviving copy
