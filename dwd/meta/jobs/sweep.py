@@ -46,7 +46,8 @@ class FenceSweeper:
             if self._swept_below.get(group, JobId(-1)) >= below and not live:
                 continue
             shard_fences = await self._meta.read_group(group, GetFences(), deadline=deadline)
-            ended_jobs = tuple(f.job for f in shard_fences.fences if f.job >= below and f.job not in live)
+            # A job after `newest` may have started since `live` was read.
+            ended_jobs = tuple(f.job for f in shard_fences.fences if below <= f.job <= newest and f.job not in live)
             if ended_jobs or shard_fences.floor < below:
                 _ = await self._meta.shard(group, SweepFences(over=ended_jobs, below=below), deadline=deadline)
             self._swept_below[group] = below
