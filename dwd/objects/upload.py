@@ -366,7 +366,7 @@ class Upload:
         return await self.commit_or_discard(proposing())
 
     async def discard(self) -> None:
-        """Frees this upload's blocks, on a best-effort basis. Background garbage collection frees whatever remains."""
+        """Tries to free this upload's blocks, even if the caller is canceled. Garbage collection frees the rest."""
         blocks = list(self.stored.blocks)
         ended = [task for task in self._writing if task.done() and not task.cancelled()]
         blocks.extend(task.result() for task in ended if task.exception() is None)
