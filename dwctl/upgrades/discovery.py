@@ -61,7 +61,10 @@ def _connect_to_capable_node(first: Client) -> Iterator[Client]:
 
 
 def fetch_upgrade_status(first: Client, number: int = 0) -> upgrades_pb2.UpgradeStatus:
-    """Returns the status. If no node has the upgrade API, derives it from the nodes and the jobs."""
+    """Returns the status of upgrade `number`, or of the latest upgrade if `number` is 0.
+
+    If no node has the upgrade API, the latest upgrade's status is derived from the node list and the job list.
+    """
     try:
         with _connect_to_capable_node(first) as client:
             request = client.upgrades_pb.ShowUpgradeRequest(number=number)
@@ -94,8 +97,8 @@ def _infer_status(client: Client, why: DwError) -> upgrades_pb2.UpgradeStatus:
 def wait_for_rollback(context: str | None, nodes: Collection[str], left: str) -> None:
     """Waits until all `nodes` are up and no longer run the release `left`. Raises OutcomeUnknown on timeout.
 
-    A job that rolls back to 1.0 cannot confirm this itself, because the last node switches releases only after it has
-    ended the job.
+    A job that rolls back to 1.0 cannot confirm this itself. The last node ends the job first, and only then switches
+    its own release.
     """
     deadline, late = current_invocation().deadline(RETURN_SECONDS), list(nodes)
     for status in live_view.poll_cluster(lambda: admin(context), cluster_status, patient=True):

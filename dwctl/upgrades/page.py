@@ -77,7 +77,7 @@ def _format_progress(passage: upgrades_pb2.UpgradePassage | None) -> tuple[str, 
 
 
 def render_status(found: upgrades_pb2.UpgradeStatus, width: int) -> RenderableType:
-    """Returns the status as a page that is refreshed in place."""
+    """Returns the upgrade status as a `rich` renderable for the live view of `dwctl upgrade status --watch`."""
     from rich.console import Group
     from rich.text import Text
 

@@ -26,8 +26,8 @@ def wait_after_rollback(context: str | None, client: AdminClient, target: str = 
     `target` is the upgrade's target release, and defaults to that of the newest upgrade. Only nodes that are up on
     entry are awaited.
 
-    Yields a callback that does the waiting, to pass as `more` for a rollback job. If an upgrade fails and rolls back,
-    this context manager waits before it re-raises the error.
+    Yields a callback that does the waiting. For a rollback job, pass it as the `more` argument of `run_job`. If an
+    upgrade fails and rolls back, this context manager waits by itself, and then re-raises the error.
     """
     before = fetch_upgrade_status(client)
 

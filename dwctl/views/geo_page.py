@@ -1,4 +1,4 @@
-"""The tables of `dwctl geo`."""
+"""Builds the tables of `dwctl geo`, which show the state of object replication between regions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Renders the status of healing: alarms, pending repairs by urgency and by device, and deferred repairs."""
+"""Renders the status of healing, the background repair of blocks that have lost redundancy.
+
+The page shows alarms, pending repairs by urgency and by device, and deferred repairs.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,7 @@ WHAT = {
 
 
 def title(found: heal_pb2.HealStatusReply) -> str:
-    """Returns the status in one line."""
+    """Returns the healing status as one line of text."""
     if found.unknown_shards:
         return "unknown: some shards have no reachable leader"
     if found.uncounted_shards or not found.HasField("degraded"):
@@ -196,7 +199,11 @@ def repairs_table(found: heal_pb2.ListRepairsReply, names: dict[str, str]) -> Ta
 def render_heal_page(
     found: heal_pb2.HealStatusReply, *, now_ms: int, width: int, height: int | None = None, most_bytes: int = 0
 ) -> Group:
-    """Returns the page. `most_bytes` is the largest backlog seen while watching, and scales the progress bar."""
+    """Renders the page of `dwctl heal status`.
+
+    `most_bytes` is the largest repair backlog seen while watching. It is the total of the progress bar, and 0 hides the
+    bar.
+    """
     from rich.console import Group
     from rich.text import Text
 

@@ -47,7 +47,10 @@ def open_job_display(sink: Output) -> Iterator[Show]:
 
 
 class Lines:
-    """Prints a progress line when a job's step, state or blocker changes, and after each 10 % of its work."""
+    """Prints a progress line when a job's step or state changes, or when it starts to wait for something else.
+
+    It also prints a line after each 10% of the job's work.
+    """
 
     def __init__(self, sink: Output) -> None:
         self._sink = sink
@@ -64,7 +67,7 @@ class Lines:
 
 
 class Bar:
-    """A progress bar with the job's step, counts, rate, remaining time and blocker."""
+    """A progress bar that shows a job's step, counts, rate and remaining time, and what the job is waiting for."""
 
     def __init__(self, progress: Progress) -> None:
         self._progress = progress

@@ -1,4 +1,4 @@
-"""Renders the layout, which assigns blocks to devices, and the plans that change it."""
+"""Renders the layout, which is the table that assigns data blocks to devices, and the plans that change it."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ _STEP = "· "
 
 
 def summary_lines(view: layout_pb2.LayoutView) -> Iterator[str]:
-    """Yields the lines that summarize the current layout, and any older or staged layouts."""
+    """Yields summary lines for the current layout, for older ones that are not retired, and for a staged one.
+
+    A staged layout has been planned, but not applied yet.
+    """
     if not view.epoch:
         yield "no layout yet: no device has been added"
         return
@@ -39,8 +42,8 @@ def summary_lines(view: layout_pb2.LayoutView) -> Iterator[str]:
 def devices_table(view: layout_pb2.LayoutView, *, tree: bool) -> Table:
     """Builds a table with a row for each device.
 
-    With `tree`, the devices are nested under total rows for zones, racks and nodes. Levels that add no information are
-    omitted.
+    With `tree`, the devices are nested under rows with the totals of their zone, rack and node. Zone and rack rows are
+    omitted if no device has a zone or rack. A node with one device gets a single row.
     """
     columns = (
         *((Column(name="where"),) if tree else ("zone", "rack", "node")),
@@ -125,7 +128,8 @@ def movements_table(plan: layout_pb2.LayoutPlan) -> Table:
 def loss_tolerance_table(plan: layout_pb2.LayoutPlan) -> Table:
     """Builds a table of how many failures are tolerated before, during and after a layout change.
 
-    The table has a row for each redundancy profile and kind of failure domain.
+    The table has a row for each redundancy profile (replication or erasure-coding setting) and each kind of failure
+    domain.
     """
     columns = (
         "profile",

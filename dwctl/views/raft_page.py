@@ -28,7 +28,7 @@ FINE = frozenset({"leader", "replicate", "follower"})
 
 
 def title(found: consensus_pb2.RaftStatusReply) -> str:
-    """Returns the line of totals."""
+    """Returns the page's first line, which counts the Raft groups in total and by state."""
     groups = found.groups
     led = sum(1 for g in groups if g.leader)
     parts = [f"{counted(len(groups), 'group')}, {led} with a leader"]
@@ -53,7 +53,10 @@ def format_recovery_epoch(epoch: int) -> str:
 
 
 def list_raft_problems(found: consensus_pb2.RaftStatusReply) -> list[str]:
-    """Returns the problems. An unreachable node is reported once, not for each of its replicas."""
+    """Returns a line for each problem of a node, Raft group or replica.
+
+    An unreachable node is reported once, not for each of its replicas.
+    """
     names = node_names_by_id(found)
     silent = {n.id for n in found.nodes if n.state != "up"}
     lines = [f"node {n.name or n.id} is {n.state}" for n in found.nodes if n.state != "up"]
@@ -72,7 +75,7 @@ def list_raft_problems(found: consensus_pb2.RaftStatusReply) -> list[str]:
 
 
 def _list_node_problems(node: consensus_pb2.RaftNode) -> Iterator[str]:
-    """Yields the reasons why the node leads no group."""
+    """Yields the problems that keep a node from leading Raft groups: a wrong clock or a slow log disk."""
     if node.clock_off:
         direction = "ahead of" if node.clock_offset_seconds > 0 else "behind"
         yield f"its clock is {abs(node.clock_offset_seconds):.1f} s {direction} the other nodes; it cannot lead a group"
@@ -94,7 +97,7 @@ def _describe_problem(member: consensus_pb2.RaftMember) -> str:
 
 
 def tables(found: consensus_pb2.RaftStatusReply) -> list[Table]:
-    """Returns the groups, members and transfers with all columns, for piped output."""
+    """Returns the tables of groups, members, nodes and any snapshot transfers, for piped output."""
     names = node_names_by_id(found)
     sections = [
         _build_group_table(found.groups, names),

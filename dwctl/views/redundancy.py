@@ -1,4 +1,4 @@
-"""Shows how many blocks of a bucket have the redundancy that its profile requires."""
+"""Shows how many of a bucket's blocks have the redundancy that the bucket is configured for."""
 
 from __future__ import annotations
 

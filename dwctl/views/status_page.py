@@ -1,4 +1,4 @@
-"""Renders the cluster's status: a summary, the problems, and tables of nodes, groups and devices."""
+"""Renders the cluster's status: a summary, the problems, and tables of nodes, Raft groups and devices."""
 
 from __future__ import annotations
 
@@ -45,7 +45,10 @@ def alerts_line(found: admin_pb2.ClusterStatusReply) -> str:
 
 
 def usage_line(found: admin_pb2.ClusterStatusReply) -> str:
-    """Renders objects, bytes and buckets. An unknown figure is marked, and shown with its last known value."""
+    """Formats the numbers of objects, bytes and buckets.
+
+    If the object count is unavailable, the line says "unknown" and adds the last known values, if there are any.
+    """
     usage = found.usage
     if not usage.HasField("objects"):
         last = found.last_known.usage
@@ -127,7 +130,7 @@ def _format_last_known(status: admin_pb2.ClusterStatusReply, previous: str) -> s
 
 
 def certificates_line(found: admin_pb2.ClusterStatusReply) -> str:
-    """Formats the time left on the CA, and on the node and operator certificates that expire first."""
+    """Formats the time until expiry of the CA, and of the node and operator certificates that expire first."""
     known = [node for node in found.nodes if node.certificate.ends_unix_ms]
     if not known or not found.authorities:
         return ""
@@ -152,7 +155,8 @@ def list_health_problems(found: admin_pb2.ClusterStatusReply) -> list[str]:
 def title(found: admin_pb2.ClusterStatusReply) -> str:
     """Returns the headline, which states the cluster's health and any critical alerts.
 
-    Alerts are mentioned because `health` covers only nodes, groups, devices and blocks.
+    The reply's `health` field covers only nodes, Raft groups, devices and blocks. A cluster can therefore be "healthy"
+    while a critical alert fires, so the headline must mention alerts too.
     """
     cluster = f"cluster {found.cluster_name or found.cluster_id}"
     if not found.alerts.critical:
