@@ -4,6 +4,8 @@ A child process asks the cluster and writes the answer into a cache file. dwctl 
 LIMIT_SECONDS, and then returns what the cache holds. The child keeps running, so a slow cluster's values are ready next
 time.
 
+The module also parses and formats the value of the --compression option.
+
 Hazard: the child is forked, which is safe only because grpc has not been imported yet.
 """
 
@@ -133,7 +135,10 @@ _CREATING_VERBS = frozenset({"add", "create", "init", "invite"})
 
 
 def get_completion_kinds(verb: str, parameter: str) -> tuple[str, ...]:
-    """Returns the kinds of values that an argument ("name") or an option ("--node") of a verb takes."""
+    """Returns the kinds of values, such as "bucket", with which a command's parameter is completed.
+
+    `verb` is the command, such as "bucket show". `parameter` is an argument ("name") or an option ("--node").
+    """
     if (verb, parameter) in _BY_VERB:
         return _BY_VERB[verb, parameter]
     noun, *_, last = ["", *verb.split()][-2:]

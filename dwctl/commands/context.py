@@ -1,4 +1,7 @@
-"""dwctl context: selects the cluster that commands use by default."""
+"""dwctl context: manages contexts, which are the saved addresses and credentials of clusters.
+
+Commands connect to the cluster of the current context by default.
+"""
 
 from __future__ import annotations
 
@@ -153,7 +156,7 @@ def show(sink: Output, context: ContextOption = None) -> None:
 
 
 def warn_of_override() -> None:
-    """Warns if the current context is overridden.
+    """Warns if DWCTL_CLUSTER selects a different cluster than the current context.
 
     The warning goes to stderr even with machine-readable output, because scripts can also change the wrong cluster.
     """

@@ -1,4 +1,4 @@
-"""dwctl console: a link that signs the operator in to the web console."""
+"""dwctl console: prints a one-time link that signs the operator in to the web console."""
 
 from __future__ import annotations
 

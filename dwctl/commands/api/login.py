@@ -1,4 +1,7 @@
-"""dwctl login: single sign-on by the device flow. The node talks to the provider, and dwctl only to the node."""
+"""dwctl login: signs in through an OpenID Connect provider, with the OAuth device flow.
+
+dwctl talks only to a node of the cluster, and that node talks to the provider.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""dwctl token: tokens of the REST API."""
+"""dwctl token: creates, lists, shows and revokes API tokens."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Commands for the block store: devices, layouts, profiles, scrubbing and repair."""
+"""Commands for the storage of object data: devices, data placement, redundancy profiles, scrubbing and repair."""

@@ -1,4 +1,4 @@
-"""dwctl device: the disks of the nodes."""
+"""dwctl device: lists, drains and retires the nodes' storage devices (disks)."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ def _format_reason(device: devices_pb2.Device) -> str:
 
 
 def _format_avoidance(device: devices_pb2.Device) -> str:
-    """Lists the nodes that avoid the device, each with its own reason."""
+    """Lists the nodes that avoid the device, each with its reason: a tripped circuit breaker or slow responses."""
     parts = []
     for avoidance in device.avoided:
         why = [] if avoidance.breaker == "closed" else [f"breaker {avoidance.breaker}"]

@@ -24,7 +24,10 @@ if TYPE_CHECKING:
 app = typer.Typer(no_args_is_help=True)
 
 BLOCK_CHARS = 32
-"""The length of a full block ID. A shorter ID is matched as a prefix against the blocks whose repair is deferred."""
+"""The length of a full block ID.
+
+`dwctl heal retry` treats a shorter ID as a prefix, and looks it up among the blocks whose repair is deferred.
+"""
 
 
 @app.command(epilog="Example: dwctl heal status --watch")

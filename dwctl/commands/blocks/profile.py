@@ -1,4 +1,7 @@
-"""dwctl profile: lists and explains redundancy profiles, and shows or sets the cluster's tier."""
+"""dwctl profile: lists and explains redundancy profiles, which are replication or erasure-coding schemes.
+
+It also shows or sets the cluster's customer tier, such as individual or enterprise.
+"""
 
 from __future__ import annotations
 

@@ -102,7 +102,10 @@ def _describe(event: events_pb2.Event) -> str:
 
 
 def _fetch_latest(client: Client, filters: dict[str, Any], limit: int) -> events_pb2.ListEventsReply:
-    """Returns the last `limit` matching events as one page. --follow continues after the page's `newest` event."""
+    """Fetches the last `limit` matching events, and merges the pages into one reply.
+
+    The reply's `newest` field names the event after which --follow continues.
+    """
     pages: list[events_pb2.ListEventsReply] = []
     count = 0
     while not pages or (pages[-1].more and count < limit):
@@ -124,7 +127,7 @@ def _fetch_latest(client: Client, filters: dict[str, Any], limit: int) -> events
 def _follow(context: str | None, filters: dict[str, Any], first: events_pb2.ListEventsReply, sink: Output) -> None:
     """Prints new events until interrupted, each once and in order.
 
-    This holds even after a failover to another node, because all nodes use the same event numbers.
+    Switching to another node neither repeats nor skips events, because all nodes use the same event numbers.
     """
     after, last_notice = first.newest, ""
 

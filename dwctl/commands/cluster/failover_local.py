@@ -1,4 +1,4 @@
-"""dwctl failover leader, node and zone: failover inside a region."""
+"""dwctl failover leader, node and zone: moves Raft leadership and client traffic to other nodes of the same region."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""dwctl cluster recover: recovers groups that have permanently lost a majority of their voters."""
+"""dwctl cluster recover: recovers Raft groups that have permanently lost a majority of their voters."""
 
 from __future__ import annotations
 

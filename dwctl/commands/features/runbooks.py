@@ -1,4 +1,4 @@
-"""dwctl runbook: validates, tests and runs runbooks."""
+"""dwctl runbook: validates, tests and runs runbooks, which are operating procedures written as steps in YAML."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""dwctl settings and dwctl cluster tier."""
+"""Commands that show and change cluster-wide settings: `dwctl settings` and `dwctl cluster tier`."""

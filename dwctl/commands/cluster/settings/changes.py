@@ -34,8 +34,8 @@ def change_settings(
 ) -> None:
     """Applies a settings change. Raises DwError.
 
-    Asks for confirmation if there is a `question` or the cluster reports a danger. In that case it applies exactly the
-    plan that was shown, or nothing.
+    Asks for confirmation if `question` is given, or if the cluster reports effects that a rollback cannot undo. After a
+    confirmation, the change is rejected if the settings have changed since the plan was shown.
     """
     plan = client.ask(client.settings.PlanSettings, request)
     if dry_run or not plan.changes:

@@ -1,4 +1,4 @@
-"""dwctl settings: list, get, set, unset, explain, history, rollback."""
+"""dwctl settings: shows, changes, explains and rolls back cluster settings, and lists their history."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""dwctl shard: shows key ranges and their load, and splits, merges and moves them."""
+"""dwctl shard: shows, splits, merges and moves shards, each of which holds the metadata of one range of object keys."""

@@ -1,4 +1,4 @@
-"""dwctl shard split, merge and move. Each starts a job."""
+"""dwctl shard split, merge and move: change the metadata shards. Each command starts a job in the cluster."""
 
 from __future__ import annotations
 
@@ -72,7 +72,8 @@ def _encode_key(at: str) -> str:
 def _fetch_load_median(client: Client, sink: Output, shard: int, *, force: bool) -> str:
     """Returns the key that divides the shard's load in half, in hex.
 
-    An empty string means to split at the median key instead. Raises SafetyRefused for a single hot key, unless forced.
+    An empty string means to split at the median key instead. If the load is concentrated on a single key, a split
+    cannot spread it. The function then raises SafetyRefused, unless `force` is set.
     """
     reply = client.ask(client.shards.ShowShard, client.shards_pb.ShowShardRequest(shard=shard))
     if reply.spread == "single key" and not force:

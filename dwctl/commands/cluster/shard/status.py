@@ -112,7 +112,7 @@ def history(
 
 
 def format_operation_rate(figure: float) -> str:
-    """Renders a rate with a decimal only where it is small."""
+    """Formats a rate. Nonzero rates below 10 get one decimal place, and all others get none."""
     return f"{figure:,.0f}" if figure >= 10 or figure < RATE_LEAST / 2 else f"{figure:.1f}"
 
 

@@ -1,1 +1,1 @@
-"""dwctl alert: alerts, rules, notification channels and silences."""
+"""dwctl alert: manages alerts, alert rules, notification channels and silences."""

@@ -1,4 +1,4 @@
-"""dwctl alert list, show, ack, resolve and history."""
+"""dwctl alert list, show, ack, resolve and history: inspect, acknowledge and resolve individual alerts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""dwctl alert channels and test: manage notification channels. Secrets are never passed as arguments."""
+"""dwctl alert channels and dwctl alert test: manage and test the channels that alerts are sent to.
+
+Secrets are read from files or standard input, never from command-line arguments.
+"""
 
 from __future__ import annotations
 

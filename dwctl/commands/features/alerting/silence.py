@@ -1,4 +1,4 @@
-"""dwctl alert silence: manages silences and maintenance windows."""
+"""dwctl alert silence: manages silences and maintenance windows, which mute alert notifications for a time."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""dwctl export, diff and apply."""
+"""dwctl export, diff and apply: manage the cluster's configuration declaratively, as YAML files."""

@@ -1,4 +1,4 @@
-"""dwctl audit export and prove: write audit records to files."""
+"""dwctl audit export and prove: write audit records to a file, or a proof that one record is in the audit log."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ def prove(
 def stream_audit_export(
     client: Client, wanted: dict[str, Any], form: Format, sink: Output
 ) -> Generator[audit_pb2.AuditPiece, None, None]:
-    """Yields the pieces of an export, and shows progress until it is closed."""
+    """Yields the chunks of an audit log export. Shows a progress bar until the generator ends or is closed."""
     request = client.audit_pb.ExportAuditRequest(filter=wanted, format=form)
     stale = False
     with sink.progress(unit="records") as progress:

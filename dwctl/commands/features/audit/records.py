@@ -1,4 +1,4 @@
-"""dwctl audit query, show and tail."""
+"""dwctl audit query, show and tail: search, print and follow the records of the audit log."""
 
 from __future__ import annotations
 
@@ -84,7 +84,10 @@ def tail(
 
 
 def _fetch_latest(client: Client, conditions: dict[str, Any], limit: int, cursor: int) -> audit_pb2.AuditPage:
-    """Returns the last matching records up to the cursor, oldest first."""
+    """Returns the last `limit` matching records, oldest first.
+
+    `cursor` is the highest sequence number to include, or 0 to include the newest record.
+    """
     whole: audit_pb2.AuditPage = client.audit_pb.AuditPage()
     while True:
         missing = limit - len(whole.records)
@@ -150,7 +153,8 @@ def _format_row(record: audit_pb2.AuditRecord) -> tuple[str, ...]:
 def _describe_grant(record: audit_pb2.AuditRecord) -> str:
     """Describes who accessed the data and for what purpose, such as "by jane for treatment".
 
-    Only the end of the record's `detail` is parsed, because clients control the rest.
+    The person's name is taken only from the end of the record's `detail`. Clients control the rest of that text, and
+    could put a false name there.
     """
     if not record.purpose:
         return ""

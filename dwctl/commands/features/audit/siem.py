@@ -1,6 +1,6 @@
 """dwctl security siem: manages the external systems (sinks) that receive the audit log.
 
-Secrets are never passed as arguments.
+Secrets are read from files or standard input, never from command-line arguments.
 """
 
 from __future__ import annotations

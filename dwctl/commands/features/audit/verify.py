@@ -1,4 +1,7 @@
-"""dwctl audit verify: runs the offline verifier on a file or on a live export from the cluster."""
+"""dwctl audit verify: checks that the audit log is intact, from an exported file or by reading it from the cluster.
+
+In both cases, dwctl itself verifies the hashes and signatures.
+"""
 
 from __future__ import annotations
 
@@ -66,7 +69,7 @@ def verify(
 
 
 def read_pinned_key(text: str) -> bytes:
-    """Reads the value of --key. Raises InvalidArgument."""
+    """Returns the public key given with --key, either directly or as a file name. Raises InvalidArgument."""
     from dwd.base.formats.audit.verifier import KEY, parse_key
 
     if not text:
@@ -88,9 +91,10 @@ def _verify_cluster(
     *,
     ask_anchors: bool,
 ) -> None:
-    """Verifies the cluster's audit log.
+    """Exports the cluster's audit log and verifies it.
 
-    The anchors (external copies of its Merkle roots) are read first, so that the export covers all their roots.
+    Anchors are places outside the cluster that store copies of the log's Merkle roots. They are read before the export
+    starts. Otherwise an anchor could hold a root that is newer than the export.
     """
     status = client.ask(client.audit.GetAuditStatus, client.audit_pb.GetAuditStatusRequest())
     unread: list[str] = []

@@ -1,1 +1,1 @@
-"""dwctl backup and dwctl restore."""
+"""dwctl backup and dwctl restore: create, verify, prune and restore backups."""

@@ -183,9 +183,9 @@ class Opened:
 
     @asynccontextmanager
     async def _reading(self) -> AsyncIterator[Repository]:
-        """Yields the open repository, and afterwards warns if it changed while it was being read.
+        """Yields the open backup repository, and afterward warns if it changed while it was being read.
 
-        Readers take no lock, so a prune may run concurrently.
+        Readers take no lock, so the cluster may delete expired backups at the same time.
         """
         async with _open_repository(self._location, self._identity) as repository:
             generation = repository.config.generation
