@@ -104,8 +104,8 @@ class RaftLog:
         start_worker: StartWorker = start_thread,
     ) -> RaftLog:
         """Recovers the log in `directory`, or creates an empty one. `on_fatal` must stop the node after a failed sync.
-        `distrusted` durably marks all tails as unverified, for a log that may be an older copy. Raises Corrupt if the
-        log is unreadable, VersionRefused or StorageFailed.
+        Pass `distrusted` if the log may be an older copy. Every group is then durably marked as possibly lacking its
+        newest entries. Raises Corrupt if the log is unreadable, VersionRefused or StorageFailed.
         """
         opened = await asyncio.to_thread(
             open_log,

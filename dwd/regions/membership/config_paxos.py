@@ -1,15 +1,14 @@
 """Uses Paxos to agree on the federation config, one revision after another.
 
-Each revision is decided by one run of Paxos among the members of the previous revision. A region is one voter, and its
-control group stores its votes. Any node of any region may propose. There is no leader, so nothing is sent while nothing
-changes.
+Each revision is decided by one run of Paxos among the members of the previous revision. A region is one voter, and
+stores its votes in its control Raft group. Any node of any region may propose. There is no leader, so nothing is sent
+while nothing changes.
 
 Invariants:
-
 * All regions that have a given revision have the same config for it, as long as no member lies.
 * A witness (a region that votes but stores no objects) is not trusted to say which regions receive data. If only a
-  witness reports a change to that list, the change is never learned, accepted or proposed.
-* The list of regions that receive data never reverts to an older revision.
+  witness reports a change to the list of those *data regions*, the change is never learned, accepted or proposed.
+* The list of data regions never reverts to an older revision.
 
 Hazard: a region that restarts on outdated disks has forgotten its latest votes. This can break agreement only on a
 revision that was still undecided at that time.
@@ -120,8 +119,9 @@ class ConfigPaxos:
     async def learn(self, encoded: bytes, *, teller: Region | None = None, deadline: float) -> Federation:
         """Stores a config that Paxos has decided, unless a later revision is known. Returns the current federation.
 
-        Raises NotFound if the config lacks this cluster, Conflict if it cannot follow ours, VersionRefused, and
-        Unavailable federation.unvouched if the sender, `teller`, is a witness that reports an unknown data-region list.
+        `teller` is the region that sent the config. Raises Unavailable federation.unvouched if that region is a
+        witness, and the config has a list of data regions that this region does not know. Raises NotFound if the config
+        lacks this cluster, Conflict if it is not a valid successor of the local config, and VersionRefused.
         """
         charter, known = decode_charter(encoded), self._meta.view.federation()
         if known is None:
@@ -187,7 +187,10 @@ class ConfigPaxos:
     async def _check_witness_report(
         self, sender: Region, configs: tuple[bytes, ...], *vouched: str, deadline: float
     ) -> None:
-        """Raises Unavailable if a witness reports a data-region list that this region neither has nor voted for."""
+        """Raises Unavailable if `sender` is a witness and one of its `configs` has an unknown list of data regions.
+
+        A list is known if this region has stored it or voted for it, or if its hash is in `vouched`.
+        """
         if not sender.witness:
             return
         row = await self._meta.read(GetCharter(), deadline=deadline)

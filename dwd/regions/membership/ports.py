@@ -21,7 +21,7 @@ class Audience(IntEnum):
 
     MEMBERS = 0
     STALE = 1
-    """Also allows a fenced region that still uses its old epoch."""
+    """Also allows a region that was forcibly failed over, and has not learned of that yet."""
     REMOVED = 2
     """Also allows a removed region."""
 

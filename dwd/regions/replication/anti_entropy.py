@@ -1,8 +1,10 @@
 """Compares all buckets with the other regions: on request, on schedule, and after a link recovers.
 
 Normal replication assumes that acknowledged data stays stored. The comparison finds data that a region lost after
-acknowledging it, for example by restarting with stale disks. The time of the last comparison is kept only in memory. A
-comparison therefore runs soon after the control group gets a new leader, or the region is restored.
+acknowledging it, for example by restarting with stale disks.
+
+The leader of the control Raft group runs the scheduled comparisons, and keeps the schedule only in memory. A comparison
+therefore runs soon after that group gets a new leader, or the region is restored.
 """
 
 from __future__ import annotations
@@ -35,7 +37,7 @@ SETTLE_SECONDS = 20.0
 Normal replication catches up in this time, which leaves less to compare.
 """
 AGAIN_SECONDS = 120.0
-"""The delay after a pass that repaired something, or could not compare everything."""
+"""The delay before the next comparison, if the last one repaired something or could not compare everything."""
 PROOF_PAUSE_SECONDS_MIN = 0.5
 """The delay after a failed sync check. It doubles up to AGAIN_SECONDS."""
 SLICE_SECONDS = 3.0
@@ -85,9 +87,10 @@ class SyncCheck:
 
 
 class AntiEntropy:
-    """The `Worker` that compares this region's buckets with those of other regions. It runs on the control leader.
+    """The `Worker` that compares this region's buckets with those of other regions.
 
-    `silences` counts the failed gossip requests to each region.
+    It runs on the leader of the control Raft group. `silences` counts the failed gossip requests to each region. A
+    change in that count shows a link outage, and makes the next comparison run sooner.
     """
 
     name = "geo.compare"

@@ -1,8 +1,8 @@
-"""Sends the blocks of one version to another region, without waiting for each block's acknowledgment.
+"""Sends the blocks of one object version to another region, without waiting for each block's acknowledgment.
 
 The send window (`send_window.py`) limits how many bytes are unacknowledged.
 
-Invariant: a block keeps its room in the window until it and all earlier blocks are acknowledged. After a failure, the
+Invariant: a block counts against the window until it and all earlier blocks are acknowledged. After a failure, the
 transfer resumes at the first block that the receiver lacks. At most one window of data is therefore sent again.
 """
 

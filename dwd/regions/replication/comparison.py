@@ -66,9 +66,10 @@ class Difference:
     lacked_here: bool
     cause: Cause
     relayed: bool = False
-    """Whether the entry is expected to arrive from the region that wrote it to resolve a conflict.
+    """Whether the entry is a conflict resolution that will arrive from a third region, the one that wrote it.
 
-    A region that stores only part of the bucket does not forward such an entry. Sync checks do not wait for it.
+    The compared region that has the entry does not forward it, because it stores only part of the bucket. A check that
+    the two regions are in sync does not wait for such an entry.
     """
 
 
@@ -85,7 +86,10 @@ class BucketDiff:
     oldest: int = 0
     trouble: DwError | None = None
     by_rules: bool = False
-    """Whether one region stores only part of the bucket. The roots may then differ, so only the entries count."""
+    """Whether one region stores only part of the bucket.
+
+    The Merkle roots may then differ even if nothing is missing, so only differences between entries matter.
+    """
 
     def add_difference(self, difference: Difference) -> None:
         """Counts a difference. The first EXAMPLES_MAX differences of each cause are also kept as examples."""
@@ -183,8 +187,8 @@ class Comparison:
     def _is_relayed(self, difference: Difference) -> bool:
         """Returns whether the missing entry is a conflict resolution that its sender deliberately does not forward.
 
-        A region that stores only part of the bucket holds back such tombstones, but counts them as acknowledged. See
-        `dwd.regions.replication.replacements`.
+        The entry is then a tombstone that closes a conflict record. A region that stores only part of the bucket does
+        not forward such tombstones, but records them as acknowledged. See `dwd.regions.replication.replacements`.
         """
         if difference.cause is not Cause.MISSING or not difference.newer.has_replacement:
             return False
@@ -210,7 +214,9 @@ def _expected_entries(
 ) -> dict[Slot, Sighting]:
     """Returns the sender's entries that the receiver should have.
 
-    `oldest` maps each key to the rank of the receiver's oldest version. It is updated in place for the next page.
+    An entry that the bucket's rules leave out is expected only if the receiver has that version, or an older version of
+    the key. `oldest` maps each key to the sort key of the receiver's oldest version. It is updated in place for the
+    next page.
     """
     for key in oldest.keys() - {slot.key for slot in (*sender, *receiver)}:
         del oldest[key]
@@ -232,7 +238,8 @@ def _find_differences(
 ) -> Iterator[Difference]:
     """Yields the entries that the receiver lacks.
 
-    A tombstone with nothing to delete is not a difference, because the receiver may have garbage-collected it.
+    The sender's tombstone is skipped if the receiver has no live version for it to delete. The receiver may already
+    have applied and garbage-collected that tombstone.
     """
     for slot, entry in sender.items():
         received = receiver.get(slot)

@@ -1,7 +1,8 @@
-"""Reports which versions this region stores, so that another region can delete its own copies (`drop_copies.py`).
+"""Reports which object versions this region stores, so that another region can delete its copies (`drop_copies.py`).
 
 Invariant: two regions never both delete a version, each believing that the other keeps it. A region answers only if it
 stores the whole bucket, and has no job that deletes its own copies. The asking region records its job before it asks.
+So if two regions ask each other at the same time, both refuse.
 """
 
 from __future__ import annotations
@@ -50,7 +51,7 @@ class Held:
     horizon: int = 0
     """The timestamp up to which tombstones may have been garbage-collected."""
     has_replacement: bool = False
-    """Whether the entry is a tombstone that resolves a conflict and carries the replacement content.
+    """Whether the entry is a tombstone that resolves a conflict, and names the write that now holds the losing content.
 
     It is False if the tombstone may be garbage-collected soon.
     """
@@ -61,7 +62,7 @@ class Held:
         return not self.lives and is_later and all(covers(self.vector, dot) for dot in (one.dot, *one.edits))
 
     def has_overruled(self, one: Sighting) -> bool:
-        """Returns whether a conflict strategy wrote this entry to replace the version."""
+        """Returns whether this entry is an automatic conflict resolution that replaced the version `one`."""
         return self.lives and self.dated == one.dated and self.dot > one.dot
 
     def may_have_deleted(self, one: Sighting) -> bool:
@@ -153,7 +154,8 @@ class CopyCheck:
     async def _require_feeds_ended(self, asker: Region, bucket: str) -> None:
         """Raises Unavailable until every shard has stopped replicating the bucket to the calling region.
 
-        If replication to that region starts again later, it then resends everything.
+        Once stopped, a shard no longer tracks what that region has received. It therefore resends everything if
+        replication to the region starts again.
         """
         require_version(DropCopies(bucket=bucket, copies=()), self._meta.version(CONTROL_GROUP))
         follows = self._meta.view.replication(bucket).is_stored_in(asker)

@@ -1,6 +1,7 @@
-"""Lets a shard's leader delegate block transfers to the region's other nodes, which use their own connections.
+"""Lets a metadata shard's leader delegate block transfers to other nodes, which use their own connections.
 
-The leader manages the send window and records all progress. It sends a block itself whenever another node fails to.
+The blocks go to another region. The leader still limits the bytes in flight, and records all progress. If another node
+fails to send a block, the leader sends it itself.
 """
 
 from __future__ import annotations
@@ -17,7 +18,10 @@ from dwd.meta.view import ControlView
 from dwd.regions.replication.messages import PIPELINING_VERSION, Acknowledgement, SendBlock
 
 AVOID_SECONDS = 300.0
-"""How long a failed node is skipped. A node without a route to the region fails only after a timeout."""
+"""How long a node is skipped after it failed to send a block.
+
+Retrying sooner is costly, because a node with no route to the remote region fails only after a timeout.
+"""
 
 CallNode = Callable[[NodeId, SendBlock], Awaitable[Acknowledgement]]
 

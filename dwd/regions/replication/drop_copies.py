@@ -1,9 +1,8 @@
 """The job that drops local copies of a bucket that moved to other regions, and the worker that starts it.
 
 Invariants:
-
-* Nothing is dropped until a full pass has found every version safe to drop. A second pass then drops the versions, and
-  compares each page with the bucket's current regions again first.
+* Nothing is dropped until a first pass has found every object version safe to drop. A second pass then drops them page
+  by page. It compares each page with the bucket's current regions again before dropping it.
 * Nothing is fetched into this region, and nothing is deleted in the bucket's current regions.
 """
 
@@ -47,11 +46,11 @@ AGAIN_SECONDS = 3_600.0
 
 @frozen
 class UnknownCopies:
-    """Records that this region has a version that the bucket's current regions know nothing about.
+    """Records that this region has an object version that the bucket's current regions know nothing about.
 
-    Once those regions garbage-collect tombstones that are newer than the version, it looks as if they had deleted it.
-    This record keeps a later job from dropping the version for that reason. It stays until the bucket's local copies
-    are dropped.
+    Those regions will eventually garbage-collect tombstones that are newer than the version. A later job could then
+    assume that they deleted the version and collected its tombstone, and would drop the only copy. This record forbids
+    that assumption. It stays until the bucket's local copies are dropped.
     """
 
 
@@ -115,7 +114,7 @@ class DropCopiesKind:
         job.conclude(f"this region has no copies of bucket {bucket}")
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Handles the job's cancellation. It undoes nothing, because the bucket's regions have all that was dropped."""
+        """Does nothing, because every copy that was already dropped had been found safe to drop."""
 
     async def count_copies(self, bucket: str) -> int:
         """Returns the number of the bucket's versions stored in this region."""
@@ -196,7 +195,10 @@ class DropCopiesKind:
 
 
 class LeftBuckets:
-    """A `Worker` on the control leader that starts the drop job for each bucket that has left this region."""
+    """A `Worker` that starts the drop job for each bucket that has moved out of this region.
+
+    It runs on the leader of the control Raft group.
+    """
 
     name = "geo.leave"
     idle_seconds = LOOK_SECONDS

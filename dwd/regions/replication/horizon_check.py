@@ -1,11 +1,11 @@
-"""Asks other regions whether they may have deleted an old version and garbage-collected its tombstone.
+"""Asks other regions whether they may have deleted an old object version and garbage-collected its tombstone.
 
 A region's horizon is the time up to which it has garbage-collected tombstones. It rejects older versions, because
-accepting one could undo a deletion. A region that joined later has no horizon, and must accept old versions to get its
-initial copy of the data. It cannot tell those from deleted versions that a stale region still offers. It therefore
-accepts an old version only if no other region would reject it.
+accepting one could undo a deletion. A newly joined region has no horizon, and must accept old versions to get its
+initial copy of the data. But an outdated region may also offer it old versions that were deleted elsewhere. The new
+region cannot tell the two kinds apart, so it accepts an old version only if no other region would reject it.
 
-Hazard: regions that were removed, or fenced by a failover, are not asked. A version that only they have deleted can
+Hazard: regions that were removed or forcibly failed over are not asked. A version that only they have deleted can
 therefore reappear. If their answer were required, a new region could never be filled to replace a lost one.
 """
 
@@ -126,10 +126,11 @@ def has_outlived_bucket(reason: str) -> bool:
 
 
 async def force_filtered_entries(replicator: ObjectReplicator, owed: list[Debt], sifted: int) -> list[Debt]:
-    """Sets `forced` on the retry-queue entries that earlier replication filters had excluded.
+    """Returns the retry-queue entries `owed`, with `forced` set on those that earlier replication filters excluded.
 
-    The receiver might otherwise reject them as older than the tombstones that it has collected. An entry stays unforced
-    if a third region rejects it or does not answer. If the version still exists, that third region sends it too.
+    These are the entries last changed up to the timestamp `sifted`. Unless they are forced, the receiver might reject
+    them as older than its horizon. An old entry is not forced if a third region may have deleted its version, or does
+    not answer. If the version still exists in that third region, that region sends it to the receiver too.
     """
     view, clock, bucket = replicator.context.meta.view, replicator.context.clock, replicator.row.name
     settings, federation = view.replication(bucket), view.federation()

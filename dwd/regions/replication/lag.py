@@ -19,7 +19,10 @@ from dwd.regions.replication import shard_config
 
 @frozen
 class Lag:
-    """The sum of several backlogs. `seconds` is the age of the oldest change, and `parked` counts dead letters."""
+    """The sum of several replication backlogs.
+
+    `seconds` is the age of the oldest change, and `parked` counts dead letters (changes that were rejected).
+    """
 
     seconds: float
     operations: int
@@ -117,7 +120,10 @@ async def _read_bucket_backlogs(
 def _filters_by_peer(
     meta: MetaClient, federation: Federation, row: BucketRow, share: Share | None
 ) -> dict[RegionId, str]:
-    """Returns the fingerprint of each peer's filters. If the settings are unreadable, the existing feeds are used."""
+    """Returns a fingerprint of the bucket's replication filters for each peer region.
+
+    If the bucket's settings are unreadable, it uses the fingerprints that the shard has stored in `share`.
+    """
     settings = shard_config.try_get_replication(meta.view, row.name)
     if settings is not None:
         return {region.number: fingerprint(settings.encode_filters(region)) for region in settings.peers(federation)}

@@ -1,6 +1,7 @@
-"""Caches the replication backlogs on every node, for metrics and for callers that cannot wait for the shards.
+"""Caches the backlogs of replication to other regions, for metrics and for callers that cannot wait for a query.
 
-A shard is reread only when its local replica has applied new entries, or the control state has changed.
+Every node has its own cache. A metadata shard is reread only when its local replica has applied new Raft entries, or
+the cluster-wide state has changed.
 
 Hazard: a replica that is cut off from its leader applies no entries, so its shard looks unchanged. Shards that other
 nodes lead are therefore also reread every DOUBT_SECONDS.

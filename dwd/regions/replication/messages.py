@@ -1,4 +1,7 @@
-"""The messages that regions exchange about objects. The sender offers; the receiver says what it lacks."""
+"""The messages that replicate objects between regions.
+
+The sender offers object versions, and the receiver replies which of them it still needs.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +42,10 @@ class Piece:
 
 @frozen
 class Offered:
-    """An offered version. `content.sealing` holds the unwrapped data key, unless a customer key wraps it."""
+    """An object version that is offered to another region.
+
+    `content.sealing` holds the object's data key unwrapped, unless a customer-provided key (SSE-C) wraps it.
+    """
 
     slot: Slot
     register: Register
@@ -51,14 +57,15 @@ class Offered:
     left_out: bool = False
     """Whether replication rules exclude the version for the receiver. It then has no content."""
     without_replacement: bool = False
-    """Whether this resolves a conflict with a replacement version that the receiver will never get.
+    """Whether the receiver will never get the replacement version of the conflict that this tombstone resolves.
 
-    See `dwd.regions.replication.replacements`.
+    The replacement is the write that keeps the losing version's content. See `dwd.regions.replication.replacements`.
     """
     replacement_overwritten: bool = False
-    """Whether the receiver may accept any write that supersedes a conflict resolution's replacement version.
+    """Whether the receiver need not wait for the replacement version itself, because a later write superseded it.
 
-    It is set if the replacement was overwritten, unless that overwrite left a conflict record that the receiver lacks.
+    Any such later write is then enough. The flag stays unset if the overwrite left a conflict record that the receiver
+    lacks.
     """
 
 
@@ -68,7 +75,7 @@ class Reception(IntEnum):
     TAKEN = 0
     """The region has durably stored this version or one that supersedes it, or replication rules exclude it."""
     WANTED = 1
-    """The region needs the bytes, or the version that replaces a resolved conflict record."""
+    """The region needs the bytes. For a resolved conflict, it needs the write that keeps the losing content."""
     DEFERRED = 2
     """The region cannot accept the version now, for a temporary reason."""
     REFUSED = 3
@@ -99,7 +106,7 @@ class OfferAnswer:
 
 @frozen
 class Offer(Ask[OfferAnswer]):
-    """Asks a region to merge versions into the bucket of that name and identity."""
+    """Asks a region to merge object versions into a bucket. `identity` is the bucket's federation-wide ID."""
 
     bulk: ClassVar[bool] = True
     carries_objects: ClassVar[bool] = True

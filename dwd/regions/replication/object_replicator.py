@@ -1,4 +1,4 @@
-"""Replicates versions of one bucket to one region. The caller tracks what has been delivered."""
+"""Replicates object versions of one bucket to one other region. The caller tracks what has been delivered."""
 
 from __future__ import annotations
 
@@ -60,9 +60,10 @@ DELEGATED_BYTES_MIN = 256 * KIB
 """The smallest block that another node is asked to send. A smaller block is not worth the extra call."""
 HALTED = frozenset({RegionState.PAUSED, RegionState.REMOVED})
 SENT_UNCOUNTED = "geo.sent_uncounted"
-"""The name of a control group setting that lets a fenced region send before it has measured its RPO.
+"""The name of a cluster setting that lets a forcibly failed-over (fenced) region resume replication early.
 
-Its value identifies the failover for which senders no longer wait for that measurement.
+Normally such a region first counts its unreplicated changes, to measure the failover's RPO. The setting's value names
+the failover for which senders no longer wait for that count.
 """
 
 _SENT = counter("dwd.geo.sent", "Object bytes sent, by region", "By", labels=("region",), needed_by=Audience.PLANNERS)
@@ -142,9 +143,9 @@ class ObjectReplicator:
         return answers
 
     async def send_version(self, slot: Slot, *, forced: bool = False) -> Acknowledgement:
-        """Sends the slot's current version with its bytes. WANTED means that more remains, so call again.
+        """Sends the object version that `slot` identifies, with its bytes. If it returns WANTED, call it again.
 
-        `forced` makes the region accept the version even if it may have deleted it long ago.
+        `forced` makes the region accept the version even if the region may have deleted it long ago.
         """
         parcel = await self._read_version(slot, 0)
         if parcel is None:
@@ -295,7 +296,10 @@ class ObjectReplicator:
         return answers
 
     def _require_rpo_measured(self) -> None:
-        """Raises Unavailable while this fenced region measures its RPO, even for transfers already begun."""
+        """Raises Unavailable while this region, after a forced failover, has yet to count its unreplicated changes.
+
+        Every request checks this, so that transfers that have already begun stop too.
+        """
         if awaited_count(self.context.meta.view) is not None:
             raise Unavailable("geo.counting", "this region was fenced and is still counting its unreplicated changes")
 
@@ -316,7 +320,10 @@ class ObjectReplicator:
         _SECONDS.record(self.context.clock.monotonic() - began, region=self.region.name)
 
     def _encode_or_omit_content(self, parcel: Parcel) -> Offered:
-        """Encodes a version, omitting its content if its key is disabled. `send_version` reports that error later."""
+        """Encodes a version, but omits its content if that fails, for example because its encryption key is disabled.
+
+        `send_version` reports the error later.
+        """
         entry = parcel.entry
         version = self._encode_version(parcel, entry.changed)
         if isinstance(version, Offered):

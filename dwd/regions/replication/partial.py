@@ -24,7 +24,7 @@ from dwd.regions.replication.shard_config import try_get_replication
 async def has_same_or_earlier(
     meta: MetaClient, bucket: str, one: Offered, here: Register | None, *, deadline: float
 ) -> bool:
-    """Returns whether this region holds the version, or an earlier one of its key."""
+    """Returns whether this region stores the offered version `one`, or an earlier version of the same key."""
     if here is not None and not here.deleted:
         return True
     return any(ahead < 0 for ahead, _ in await _find_key_versions(meta, bucket, one, deadline))
@@ -63,7 +63,10 @@ def choose_source_region(meta: MetaClient, bucket: str, sender: Region, one: Off
 async def _find_key_versions(
     meta: MetaClient, bucket: str, offered: Offered, deadline: float
 ) -> list[tuple[int, SharedEntry]]:
-    """Returns local versions of the offered key, each with its rank minus the offered version's rank."""
+    """Returns local versions of the offered key, each with a number that orders it against the offered version.
+
+    The number is negative for an earlier version, positive for a later one, and 0 for the same version.
+    """
     if not (rank := version_sort_key(offered.slot, offered.register.client_dot)):
         return []
     query = FindRelatives(bucket=bucket, key=offered.slot.key, rank=rank)

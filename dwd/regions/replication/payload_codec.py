@@ -1,8 +1,8 @@
-"""Encodes versions for sending to another region, and decodes received ones for storage.
+"""Encodes object versions for sending to another region, and decodes received ones for storage.
 
-Blocks are sent as they are stored, still compressed and encrypted. The receiver erasure-codes them with its own
-profile, and wraps the object's data key with its own keys. No region therefore needs another's keys, and objects
-encrypted with a customer's key (SSE-C) replicate too.
+Blocks are sent as they are stored, still compressed and encrypted. The receiver applies its own erasure coding, and
+wraps the object's data key with its own keys. No region therefore needs another's keys, and objects encrypted with a
+customer's key (SSE-C) replicate too.
 
 Invariant: received data is stored only if it matches the checksum that the region of origin computed.
 """
@@ -65,13 +65,16 @@ def unwrap_content_key(keys: ObjectKeys, row: BucketRow, key: str, content: Cont
 
 
 async def read_piece(context: Context, placed: PlacedBlock, *, deadline: float) -> Piece:
-    """Reads an extent, and compresses it for sending unless it is stored packed. Raises as `BlockStore.read` does."""
+    """Reads the object's part of a block, and compresses it for sending unless it is already compressed or encrypted.
+
+    Raises whatever `BlockStore.read` raises.
+    """
     piece = await read_extent(context, placed, deadline=deadline)
     return piece if placed.content.packing else await _offload_if_large(context, _compress_piece, piece)
 
 
 async def read_extent(context: Context, placed: PlacedBlock, *, deadline: float) -> Piece:
-    """Reads an extent as a standalone block. Raises whatever `BlockStore.read` raises."""
+    """Reads the object's part of a block (its extent) as a standalone block. Raises as `BlockStore.read` does."""
     owned = placed.owned
     stored, owner = placed.content, Owner(bucket=owned.bucket, key=owned.key)
     data = await read_member(
@@ -104,7 +107,10 @@ def import_content(keys: ObjectKeys, row: BucketRow, key: str, content: Content)
 
 
 def import_inline(keys: ObjectKeys, row: BucketRow, key: str, piece: Piece) -> bytes:
-    """Returns inline bytes, encrypted with this region's bucket key. Raises Corrupt, InvalidArgument."""
+    """Returns the bytes of an object that is stored in its metadata row, encrypted with this region's bucket key.
+
+    Raises Corrupt or InvalidArgument.
+    """
     data = _unpack_and_verify(piece, INLINE_BYTES_MAX + INLINE_SEALING_BYTES_MAX)
     return keys.bucket(row).inline.seal(data, context=encryption_context(row.name, key))
 

@@ -1,7 +1,7 @@
-"""Runs one request at the `quorum` level: reads its key from a majority of regions, and writes to a majority.
+"""Runs one request at the `quorum` consistency level, which reads and writes its key in a majority of regions.
 
-What clients see of a key depends only on its null version, its newest live version and any newer tombstones. Only those
-versions and the requested one are compared between the regions.
+What clients see of a key depends only on its S3 null version, its newest live version and any newer tombstones. Only
+those versions and the requested one are compared between the regions.
 
 Invariant: any two majorities share a region, so a request sees everything that an earlier request wrote to a majority.
 A later write therefore gets a higher timestamp, regardless of clock skew.
@@ -240,7 +240,7 @@ class Quorum:
 
 
 async def read_key_state(meta: MetaClient, query: GetKeyState, *, deadline: float) -> KeyStateAnswer:
-    """Returns this region's versions of a key. Raises Unavailable while some may lack replication entries."""
+    """Returns this region's versions of a key. Raises Unavailable until the shard is ready to replicate the bucket."""
     answer = await meta.read_key(query.bucket, query.key, query, deadline=deadline)
     if not answer.ready:
         raise make_not_replicated_error(query.bucket)

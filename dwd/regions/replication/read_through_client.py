@@ -59,7 +59,7 @@ PAGES_MAX = 64
 ROOM_BYTES = 16 * BLOCK_BYTES
 """The memory limit for bytes that were read from other regions and are not yet sent to clients."""
 CHARGE_BYTES_MIN = ROOM_BYTES // 256
-"""The minimum budget charged per read, which limits the number of concurrent small reads."""
+"""The minimum share of ROOM_BYTES that each read reserves. It limits the number of concurrent small reads."""
 BLOCK_ENDS_MAX = 256
 
 _REMOTE_READS = counter(
@@ -119,7 +119,8 @@ class RemoteVersion:
     async def chunks(self, wanted: ByteRange, unsealer: Unsealer) -> AsyncGenerator[Buffer, None]:
         """Yields the bytes of a range.
 
-        A started download survives a restart of the source region: its next request pins the version there again.
+        The source region pins the version during the download, so that its blocks are not deleted. A started download
+        survives a restart of that region, because the next request pins the version again.
         """
         position, clock, first_failed = wanted.start, self.context.clock, math.inf
         while position < wanted.end:
@@ -220,7 +221,7 @@ class ReadThroughClient:
     ) -> None:
         """Fetches other regions' tombstones for versions that are still live in this region.
 
-        Otherwise this region could serve a deleted version from its own rows.
+        Otherwise this region could serve its own copy of a deleted version.
         """
         live = {entry.slot: entry.register for entry in states[own].entries if not entry.register.deleted}
         deleted = {
@@ -282,9 +283,10 @@ class ReadThroughClient:
 def _select_version(
     own: Region, states: dict[Region, KeyStateAnswer], name: int, horizon: int
 ) -> tuple[Region, SharedEntry] | None:
-    """Returns the live version `name`, or the latest if that is 0, and a region that has it.
+    """Returns the live version with the ID `name`, or the latest one if `name` is 0, and a region that has it.
 
-    Remote-only versions older than `horizon` are skipped, because this region may have deleted them.
+    `horizon` is the time up to which this region has garbage-collected tombstones. Older versions that only other
+    regions have are skipped, because this region may have deleted them.
     """
     merged: dict[int, tuple[Region, SharedEntry]] = {}
     for region, state in states.items():
@@ -301,8 +303,8 @@ def _select_version(
 def _require_undisputed(own: Region, states: dict[Region, KeyStateAnswer], settings: Replication, slot: Slot) -> None:
     """Raises Conflict if a region that stores the whole bucket may have deleted the version.
 
-    That is possible if the region lacks the version and has garbage-collected newer tombstones. The version is not
-    reported as missing, because that region may only have rejected it.
+    That is possible if the region lacks the version and has garbage-collected newer tombstones. The error is not
+    NotFound, because the region may instead have rejected the version and never stored it.
     """
     stamps = {
         region: entry.changed for region, state in states.items() for entry in state.entries if entry.slot == slot

@@ -1,6 +1,7 @@
-"""Pins the versions that other regions are reading, so that their downloads outlast an overwrite or a delete.
+"""Pins the object versions that other regions are reading, so that their downloads outlast an overwrite or a delete.
 
-Those regions ask block by block, and do not say when a download ends. So a pin expires after an idle period.
+A pin keeps a version's blocks from being deleted. Other regions ask block by block, and do not say when a download
+ends. So a pin expires after an idle period.
 
 Hazard: once a version is deleted, only its pins still list its blocks, and pins are kept only in memory. The download
 therefore fails if every node that pinned the version restarts.
@@ -67,7 +68,7 @@ class ReadThroughPins:
         """The expiry timers, least recently used first."""
 
     def renew(self, name: Hashable) -> bool:
-        """Extends the version's pin. Returns whether the pin exists and its block list is still fresh."""
+        """Extends the version's pin. Returns whether the pin exists and its block list is newer than SHARE_SECONDS."""
         if (version := self._versions.get(name)) is None:
             return False
         if timer := self._timers.pop(name, None):
@@ -80,7 +81,9 @@ class ReadThroughPins:
             version.readers[region] = bucket
 
     def find_bucket(self, name: Hashable, region: RegionId) -> BucketRow | None:
-        """Returns the bucket's row as it was when the region last read the pinned version, or None if it never did."""
+        """Returns the bucket's metadata as of the region's last read of the pinned version, or None if it never read
+        it.
+        """
         version = self._versions.get(name)
         return version.readers.get(region) if version else None
 

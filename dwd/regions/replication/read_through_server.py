@@ -1,4 +1,4 @@
-"""Serves versions to regions whose clients read them before they have been replicated there.
+"""Serves object versions to other regions whose clients read them before replication has delivered them.
 
 Each such version also moves to the front of the replication queue for that region.
 """
@@ -114,7 +114,10 @@ class ReadThroughServer:
         return row, blocks
 
     async def _find_blocks(self, version: LendVersion, offset: int) -> Sequence[PlacedBlock]:
-        """Returns blocks from `offset` on. Also pins the version, unless the download needs no further call."""
+        """Returns the version's blocks from `offset` on.
+
+        Unless the download needs no further call, it also pins the version, so that its blocks outlast a deletion.
+        """
         try:
             blocks = (await self._read_version(version, offset)).blocks
             if not blocks:

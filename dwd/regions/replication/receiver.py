@@ -1,4 +1,6 @@
-"""Receives the versions that other regions offer. Any node can do so, because the shards record all progress.
+"""Receives the object versions that other regions offer.
+
+Any node can do so, because all progress is recorded in the metadata shards.
 
 Invariants: an object's bytes are stored on devices before its metadata references them. A version is acknowledged
 (`Reception.TAKEN`) only after the shard has committed it.
@@ -49,10 +51,11 @@ SERVE_SECONDS = 20.0
 MERGES_AT_ONCE = 50
 """The maximum number of versions of one offer that are merged concurrently.
 
-The merges share a commit, and preparing them blocks the event loop for a few milliseconds.
+Concurrent merges share a Raft commit. The limit exists because preparing them blocks the event loop for a few
+milliseconds.
 """
 _TRANSIENT_CONFLICTS = frozenset({"meta.bucket_stale", "meta.layout_fenced", "meta.version_needed"})
-"""The codes of Conflict errors that stop occurring once this node's view of the control state is current."""
+"""The codes of Conflict errors that stop occurring once this node's copy of the cluster-wide state is current."""
 
 _MERGED = counter(
     "dwd.geo.merged",
@@ -115,7 +118,10 @@ class Receiver:
         return OfferAnswer(acknowledgements=tuple(answers))
 
     async def receive_piece(self, sender: Region, offer: OfferPiece) -> Acknowledgement:
-        """Stores and stages one block of a large version. Raises Unavailable if the bucket is missing."""
+        """Stores one block of a large version, and stages it: the shard records it until the version is complete.
+
+        Raises Unavailable if the bucket is missing.
+        """
         row = self._find_bucket(sender, offer.bucket, offer.identity)
         if row is None:
             raise unknown_bucket_error(offer.bucket)
@@ -146,9 +152,10 @@ class Receiver:
         return TAKEN
 
     async def _stage_in_order(self, offer: OfferPiece, command: StageRemote) -> None:
-        """Stages a block after its predecessor.
+        """Stages a block once the previous block of its version is staged.
 
-        A block that is already staged counts as accepted. Otherwise two senders of one version could both give up.
+        A block that is already staged counts as accepted. Two regions may send the same version at once. If duplicate
+        blocks were rejected, each could cause the other's transfer to fail.
         """
         is_next = False
         try:
@@ -166,8 +173,9 @@ class Receiver:
     async def _require_absent(self, offer: Offer, deadline: float) -> None:
         """Raises Unavailable unless the bucket was deleted in this region, or another bucket has its name.
 
-        If the bucket has merely not arrived yet, offered tombstones must not be dropped. Another node may merge the
-        versions that those tombstones delete.
+        Offered tombstones for such a bucket are acknowledged but not stored. That would be unsafe if this node merely
+        has not learned of the bucket yet. Another node may already be storing the versions that those tombstones
+        delete.
         """
         view = self._meta.view
         is_known = view.has_bucket_state(offer.bucket, offer.identity)
@@ -235,10 +243,10 @@ class Receiver:
     async def _resend_resolution(
         self, sender: Region, row: BucketRow, version: Offered, local: SharedEntry | None, deadline: float
     ) -> None:
-        """Queues a conflict record's tombstone for a sender that still offers the deleted record.
+        """Queues the tombstone of a resolved conflict for resending, if the sender still offers that conflict's record.
 
-        The sender may have garbage-collected that tombstone before the winning write arrived, and then recreated the
-        record.
+        A conflict record keeps the write that lost a conflict. The sender may have garbage-collected the tombstone
+        before the winning write reached it, and then created the record again.
         """
         if (
             local is not None
@@ -252,7 +260,7 @@ class Receiver:
             await self._meta.shard(self._meta.view.group_of(row.name, version.slot.key), command, deadline=deadline)
 
     async def _propose(self, command: MergeRemote | StageRemote, deadline: float) -> Receipt:
-        """Commits the command, and discards its block if it is certain that no row references it."""
+        """Commits the command, and discards its block if it is certain that no metadata references the block."""
         try:
             receipt = await self._meta.keyed(command, deadline=deadline)
         except DwError as error:
@@ -269,7 +277,7 @@ class Receiver:
 async def find_entries(
     meta: MetaClient, bucket: str, slots: Iterable[Slot], *, deadline: float
 ) -> dict[Slot, SharedEntry]:
-    """Returns the entries that this region has in these slots, whichever shards hold them."""
+    """Returns this region's replication entries for the object versions `slots`, from whichever shards hold them."""
     by_group: defaultdict[GroupId, list[Slot]] = defaultdict(list)
     for slot in slots:
         by_group[meta.view.group_of(bucket, slot.key)].append(slot)
@@ -283,8 +291,9 @@ async def find_entries(
 def _answer_without_bucket(offer: Offer) -> OfferAnswer:
     """Answers an offer for a bucket that no longer exists in this region.
 
-    Deletions are acknowledged, because the sender may need that before it can delete the bucket. Hidden versions are
-    deferred. Raises Unavailable if the offer contains any other version.
+    Deletions are acknowledged, because the sender may need that before it can delete the bucket. Versions that are
+    hidden from clients, such as conflict records, are to be retried later. Raises Unavailable if the offer contains any
+    other version.
     """
     if any(not item.register.deleted and not is_hidden_version(item.slot.name) for item in offer.versions):
         raise unknown_bucket_error(offer.bucket)

@@ -1,7 +1,7 @@
 """Reads bucket usage from other regions, for quotas that span all regions.
 
-A bucket's size is what a region with a full copy reports now. It is not a running total of replicated changes. Such a
-total could count a resent change twice, or subtract an object twice if two regions delete it.
+A bucket's size is whatever a region with a full copy of it currently reports. Adding up replicated changes instead
+would be inexact. It could count a resent change twice, or subtract an object twice if two regions delete it.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ COUNT_SECONDS = 2.0
 
 @frozen
 class CensusAnswer:
-    """The usage of each bucket. Buckets that the region lacks, or has under another identity, are omitted."""
+    """The usage of each bucket. A bucket is omitted unless the region has one with the requested name and ID."""
 
     buckets: tuple[Usage, ...]
 

@@ -5,12 +5,13 @@ its content in a new write, called the replacement. If a region applied the tomb
 would lose that content.
 
 A receiver that lacks the replacement therefore answers WANTED to the tombstone, which stays in the sender's retry
-queue. It does so even if it has no such record, because it may still create the record, and because it forwards
-tombstones to other regions. Only the sender can end the wait, by declaring that the replacement will never come.
+queue. It does so even if it has no such record. It may still create the record later, and it would forward the
+tombstone to other regions. Only the sender can end the wait, by declaring that the replacement will never come.
 
-A later write that overwrote the replacement is not always enough. Its version vector may cover a replacement that no
-client has seen, because the replacement lost a conflict or another resolution set it aside. The receiver therefore
-accepts an overwrite only once the sender confirms that it has no unsent conflict record of the replacement.
+The receiver may have a later write that overwrote the replacement, but that is not always enough. The replacement may
+itself have become a conflict record, by losing a conflict or through another resolution. The later write's version
+vector then covers content that no client has seen. The receiver therefore relies on an overwrite only once the sender
+confirms that it has no such record left to send.
 
 The record and its replacement may be in different shards, so these checks cannot be part of a shard command.
 """
@@ -37,8 +38,8 @@ async def must_await_replacement(
 ) -> bool:
     """Returns whether this region must wait for a replacement before it merges the offered version.
 
-    A replacement that lost a conflict here becomes a conflict record once the sender has the winning write. Raises
-    Conflict if the sender rejects that write.
+    The replacement may have lost to a write that this region has. It then arrives as a conflict record, but only after
+    the sender has received that winning write. Raises Conflict if the sender has rejected the winning write.
     """
     replacement = one.register.replacement
     if replacement is None or one.without_replacement:
@@ -122,9 +123,10 @@ async def _find_replacement(meta: MetaClient, bucket: str, tombstone: Offered, d
 
 
 def _is_or_supersedes(register: Register, dot: Stamp) -> bool:
-    """Returns whether the register is, or supersedes, the write `dot`.
+    """Returns whether `register` describes the write with the ID `dot`, or a write that supersedes it.
 
-    A resolution that restores another version only sets the write aside, so the write's own record must arrive.
+    A resolution that restores another version does not supersede the write that it displaces. That write becomes a
+    conflict record, which must still be replicated.
     """
     return register.dot == dot or (
         has_seen(register, dot) if holds_restored_version(register) else covers(register.vector, dot)

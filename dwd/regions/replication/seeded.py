@@ -34,8 +34,8 @@ LOOK_SECONDS = 2.0
 class SeededAnswer:
     """The progress of seeding one bucket.
 
-    `sent` means that the caller has all changes up to `mark`, except dead letters. `whole` means that the responder has
-    a complete copy.
+    `sent` means that the caller has all changes up to the timestamp `mark`, except those that it rejected. `whole`
+    means that the responder has a complete copy.
     """
 
     mark: int
@@ -45,9 +45,9 @@ class SeededAnswer:
 
 @frozen
 class AskSeeded(Ask[SeededAnswer]):
-    """Asks whether a region has sent a bucket's changes up to `mark`.
+    """Asks whether a region has sent a bucket's changes up to the timestamp `mark`.
 
-    `mark` comes from the region's first reply. 0 means all changes.
+    The first request uses 0, which means all current changes. Later requests repeat the `mark` of the reply.
     """
 
     bucket: str
@@ -57,9 +57,9 @@ class AskSeeded(Ask[SeededAnswer]):
 
 
 class SeedWatch:
-    """A `Worker` on the control leader that marks each bucket as seeded once its initial copy has arrived.
+    """A `Worker` that marks each bucket as seeded once its initial copy has arrived.
 
-    Any node answers `AskSeeded`.
+    It runs on the leader of the control Raft group, but any node answers `AskSeeded`.
     """
 
     name = "geo.seeded"

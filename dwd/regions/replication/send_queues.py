@@ -1,7 +1,7 @@
-"""Sends a bucket's changes to a region for one turn (a time slice), from one of three independent queues.
+"""Sends a bucket's changes to another region for one time slice (a turn), from one of three independent queues.
 
-* FEED follows the shard's change feed. It sends deletions, metadata edits and objects that are stored inline. It adds
-  all other changes to the shard's retry queue.
+* FEED follows the metadata shard's ordered list of changes (its feed). It sends deletions, metadata edits and objects
+  that are small enough to be stored in the metadata. It adds all other changes to the shard's retry queue.
 * SMALL sends the objects in the retry queue that have at most one block.
 * LARGE sends the other objects in the retry queue. One object may take several turns.
 
@@ -38,7 +38,10 @@ The region of origin is sending the same data, so forwarding may turn out to be 
 DEFERRED_MS_MIN, DEFERRED_MS_MAX = 250, 60_000
 """The bounds on the retry delay of a deferred change. Between them, the delay is half the change's age."""
 PARKED_MS = 600_000
-"""The retry interval for rejected changes. An object lock may have expired, or a quota may have been raised."""
+"""The retry interval for rejected changes.
+
+A retry may succeed, for example because an object lock has expired or a quota has been raised.
+"""
 KEY_REFUSALS = ("objects.no_such_named_key", "objects.named_key_disabled")
 """The codes of rejections for a missing or disabled encryption key.
 
@@ -46,9 +49,9 @@ A recent change that gets one is retried sooner than usual, because the key may 
 """
 SMALL_AT_ONCE = 32
 LARGE_AT_ONCE = 2
-"""The number of objects of a batch that are sent concurrently.
+"""The number of large objects in one batch, which are sent concurrently.
 
-One batch runs for each block that fits in the send window.
+The number of concurrent batches equals the number of blocks that the send window allows in flight.
 """
 SMALL_BATCHES_MAX = 4
 PAGES_AT_ONCE = 3
@@ -168,8 +171,9 @@ async def _offer_without_content(
 ) -> list[Acknowledgement]:
     """Offers only the metadata of a batch, to avoid sending bytes that the region already got elsewhere.
 
-    This step is skipped for large versions, because their transfer begins by asking where to resume. It is not skipped
-    if one of them has failed before, or resolves a conflict with a replacement version.
+    Large versions normally skip this step, because their transfer begins by asking where to resume. Their batch is
+    still offered if one of them has failed before, or is the tombstone of a conflict whose content was saved in a new
+    write.
     """
     if large and not any(queued.reason or entry.register.replacement is not None for queued, entry in batch):
         return [WANTED] * len(batch)

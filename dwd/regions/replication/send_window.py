@@ -34,7 +34,8 @@ BYTES_MAX = 128 * MIB
 REQUESTS_MAX = 96
 """The maximum number of requests in the window.
 
-A remote node accepts 256 concurrent calls from this node. The remaining calls are for small changes and revocations.
+A remote node accepts 256 concurrent calls from this node. This limit leaves the rest of them for small changes and for
+access key revocations.
 """
 GAIN = 3
 """The window as a multiple of the bandwidth-delay product.
@@ -61,7 +62,8 @@ RATE_SECONDS, ROUND_TRIP_SECONDS = 2.0, 10.0
 DELAY_SECONDS_MAX = 2.0
 """The cap on round-trip samples. Longer times come from queuing.
 
-If the window itself causes that queue, each uncapped sample would multiply the window.
+Without the cap, a queue that the window itself causes would lengthen the samples. That would enlarge the window, which
+would lengthen the queue again.
 """
 
 

@@ -1,4 +1,4 @@
-"""The worker that sends changes to the other regions, from the shards that this node leads.
+"""The worker that sends changes to the other regions, from the metadata shards that this node leads.
 
 Its progress is stored in the shards, so a new shard leader continues where the old one stopped. Each combination of
 bucket, region and queue (`send_queues.py`) has its own task, which sends in time slices called turns. An unreachable
@@ -52,9 +52,9 @@ LOOK_SECONDS = 0.1
 QUIET_SECONDS = 60.0
 """The polling interval for unchanged shards, whose tombstones still have to be collected."""
 ROOM_BYTES = 32 * MIB
-"""The memory limit, per region, for transfers that the send window does not cover.
+"""The memory limit, per region, for batches of changes and for reads that the other region requests.
 
-Those are batches of changes, and reads that the other region requests.
+The blocks of replicated objects are limited separately, by `SendWindow`.
 """
 DELEGATED_BYTES_MAX = 64 * MIB
 """The maximum number of bytes that this node has in flight on behalf of other nodes."""
@@ -78,7 +78,7 @@ QUIET_FAILURES = 5
 A few failures are normal until a new bucket has reached the other regions.
 """
 COUNT_SECONDS = 30.0
-"""How long a region may pause replication after being fenced, to count its unreplicated changes."""
+"""How long a region may pause replication after it was forcibly failed over, to count its unreplicated changes."""
 
 _log = structlog.get_logger("dwd.geo")
 
@@ -255,9 +255,10 @@ class Sender:
         return changed
 
     async def _reconcile_bucket(self, group: GroupId, bucket: str, share: Share | None) -> bool:
-        """Sends a shard the next command for one bucket, and returns whether there was one.
+        """Sends a shard the next command that sets up or maintains a bucket's replication. Returns whether it sent one.
 
-        It reads the control group directly, since a stale view could make the shard forget an existing bucket.
+        It reads the bucket from the control Raft group, not only from this node's cached view. A stale view could lack
+        an existing bucket, and the shard would then be told to delete that bucket's replication state.
         """
         row = (await self._meta.read(GetBucket(name=bucket), deadline=self._new_deadline())).bucket
         view, federation = self._meta.view, self._meta.view.federation()

@@ -25,7 +25,10 @@ from dwd.meta.core.shard.replication.rows import Share
 from dwd.meta.view import ControlView
 
 TOMBSTONE_MS_MIN = 7 * DAY_MS
-"""How long fully replicated tombstones are kept, for late messages and regions that restart with stale disks."""
+"""How long tombstones are kept even if all regions have them.
+
+They keep late messages, and regions that restart with stale disks, from bringing deleted versions back.
+"""
 COLLECT_EVERY_MS = 60_000
 DROP_COPIES = "bucket.leave"
 """The name of the job kind that drops a bucket's local copies (`dwd.regions.replication.drop_copies`)."""
@@ -65,7 +68,7 @@ def find_drop_job(view: ControlView, bucket: str) -> JobRow | None:
 
 
 def desired_replication(view: ControlView, federation: Federation, row: BucketRow) -> ShareBucket:
-    """Returns the shard command that sets up the bucket's replication as the control group specifies.
+    """Returns the shard command that sets up the bucket's replication as the bucket's settings specify.
 
     A bucket that has no cross-region ID is replicated to no region.
     """

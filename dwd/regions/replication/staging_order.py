@@ -23,13 +23,16 @@ from dwd.regions.replication.object_replicator import LOCAL_SECONDS
 WAIT_SECONDS = 300.0
 """How long a block waits for earlier blocks, which may need minutes on a slow link.
 
-If an earlier block fails, the sender cancels the later blocks.
+A failure need not wait this long: if an earlier block fails, the sender cancels the later blocks.
 """
 POLL_SECONDS_PER_BLOCK, POLL_SECONDS_MAX = 0.01, 1.0
 
 
 class StagingOrder:
-    """Orders the commits of the blocks that this node receives. It requires `PIPELINING_VERSION`."""
+    """Orders the commits of the blocks that this node receives.
+
+    It is used only once the cluster has been upgraded to `PIPELINING_VERSION`.
+    """
 
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock

@@ -33,7 +33,8 @@ _WAITED = counter(
 class Throttle:
     """One node's rate limiter for replication.
 
-    The memory budget limits how many requests can wait, and the minimum allowed rate limits how long they wait.
+    It sets no limit on waiting itself. Callers reserve memory first, which bounds the number of waiting requests. The
+    lowest configurable rate bounds how long they wait.
     """
 
     def __init__(self, *, meta: MetaClient, lag: LagWatch, clock: Clock) -> None:

@@ -130,8 +130,8 @@ def admit(
 def secede(federation: Federation) -> FederationConfig:
     """Returns the config under which a removed region runs standalone. Raises Conflict.
 
-    The config has a new identity, so no former member mistakes it for an update. Regions keep their numbers, because
-    the IDs of stored writes contain them.
+    The config has a new federation ID, so no former member mistakes it for an update of the old config. Regions keep
+    their numbers, because the IDs of stored writes contain those numbers.
     """
     own, charter = federation.own, federation.charter
     if not federation.other_regions():

@@ -60,9 +60,9 @@ A connection is full when its bytes in flight reach STRIPE_BYTES, or STRIPE_REQU
 STRIPES_MAX = 16
 """The maximum number of connections for large requests from this node to one region."""
 STRIPES_PER_LISTENER = 96
-"""How many of a listener's connections all remote nodes together may use for large requests.
+"""The maximum number of connections for large requests that all remote nodes together may open to one listener.
 
-Its other connections are left for small requests.
+The rest of the listener's connection limit is left for small requests.
 """
 
 _log = structlog.get_logger("dwd.federation")
@@ -231,8 +231,9 @@ class GrpcLinks:
     async def probe_listener(self, address: str) -> str:
         """Returns why the address does not reach this cluster's inter-region listener, or "" if it does.
 
-        The TLS handshake proves that the address belongs to this cluster. The error code then identifies the listener:
-        no other listener rejects the cluster's own nodes with the codes of `RegionAdmission`.
+        It makes a call to the address. The TLS handshake proves that the address belongs to this cluster. The
+        inter-region listener then rejects the call, because it admits only other regions. No other listener returns the
+        same error codes, so the code identifies it.
         """
         if why := await _check_dial_target(address, KNOCK_SECONDS):
             return why
@@ -356,9 +357,10 @@ def _inviter_unreachable_error(address: str, why: str) -> Unavailable:
 
 
 async def _check_dial_target(address: str, seconds: float) -> str:
-    """Returns why an address must not be dialed, or an empty string.
+    """Resolves an address, and returns why it must not be dialed, or an empty string if it may be.
 
-    gRPC resolves the name again. If it then reaches a different host, that host gets a TLS handshake but no request.
+    gRPC resolves the name again when it connects, and may get a different host. TLS verification then fails for an
+    untrusted host, so that host sees a handshake but no request.
     """
     host, _, port = address.rpartition(":")
     try:
