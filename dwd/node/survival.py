@@ -42,7 +42,7 @@ def build_survival_context(
 ) -> SurvivalContext:
     """Builds the components for fault tolerance and maintenance.
 
-    It also makes this node's Raft replicas avoid leadership while a failover has moved client traffic off the node.
+    It also makes this node's Raft replicas avoid leadership while a failover has closed the node to clients.
     """
     meta, clock = metadata.client, node_context.clock
     state = ListenerState(node_context.identity.node_id, meta.view.topology_or_none)

@@ -45,7 +45,10 @@ def choose_connections_per_address(connections: int) -> int:
 
 
 def choose_transfers(settings: Settings, connections: int, *, workers: int = 0) -> int:
-    """Returns one process's limit on transfers. A quarter of its connections stay free for small requests."""
+    """Returns one process's limit on large uploads and downloads in progress.
+
+    A quarter of the process's connections stay free for small requests.
+    """
     processes = max(1, workers)
     memory = resources.memory_bytes() // 2 // processes
     if workers:  # a worker that outgrows its limit is replaced, which would cut its transfers
@@ -55,7 +58,7 @@ def choose_transfers(settings: Settings, connections: int, *, workers: int = 0) 
 
 
 def choose_worker_bytes(settings: Settings) -> int:
-    """Returns the default memory limit of a gateway worker (`worker_bytes_max`).
+    """Returns the default memory limit (`worker_bytes_max`) of a gateway worker, an extra process that serves S3.
 
     A container that reaches its memory limit can be killed as a whole. The default is therefore at most one worker's
     share of the container's memory.
@@ -69,9 +72,9 @@ def choose_worker_bytes(settings: Settings) -> int:
 
 
 def choose_shard_processes(settings: Settings) -> int:
-    """Returns the number of shard processes: one per two gateway workers.
+    """Returns the number of child processes that run metadata shards: one for every two gateway workers.
 
-    It is limited by the memory left after all other processes and SQL.
+    The number is limited by the memory that remains after the other processes and SQL queries have their share.
     """
     workers = settings.gateway.workers
     device_processes = len(settings.devices) if settings.blocks.device_processes else 0

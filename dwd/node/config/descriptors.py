@@ -23,9 +23,12 @@ WRITER_FILES = 3
 READER_FILES = 2
 READERS_A_GROUP = 3
 READ_GROUPS_MAX = 64
-"""The most groups assumed to have open database readers. It must equal `dwd.meta.store.databases.READERS_MAX`."""
+"""The most Raft groups assumed to have open database readers.
+
+It must equal `dwd.meta.store.databases.READERS_MAX`.
+"""
 FILES_A_DEVICE = 64 + 8
-"""The files per device: its cached volumes, the volume being written, the index and the lock.
+"""The open files per device: its cached volumes (data files), the volume being written, the index and the lock.
 
 See `dwd.blocks.devices.volumes.open_files`.
 """

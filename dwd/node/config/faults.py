@@ -31,7 +31,7 @@ class Fault:
 
 
 def build_config_error(source: Path | str | None, faults: Sequence[Fault]) -> InvalidArgument:
-    """Builds one error that lists all faults, one per line. Its fields come from the first fault."""
+    """Builds one error that lists all faults, one per line. Its structured fields describe only the first fault."""
     count = "1 error" if len(faults) == 1 else f"{len(faults)} errors"
     lines = [f"{source or 'the environment'} has {count}:", *(f"  {fault}" for fault in faults)]
     refusal = Refusal(

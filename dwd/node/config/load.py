@@ -80,10 +80,11 @@ def load_with_faults(path: Path | None, env: Mapping[str, str]) -> tuple[Setting
 
 
 def load_leniently(path: Path | None, env: Mapping[str, str]) -> Settings:
-    """Loads only the supervisor's settings: the node's name, directories, gRPC address and log format.
+    """Loads only the settings that the supervisor needs: the node's name, directories, gRPC address and log format.
 
-    All others keep their defaults. The file may target a later release, so only the daemon validates it fully. Raises
-    the same errors as `load`, for these keys.
+    The supervisor is the process that starts the daemon and switches releases. The file may be written for a release
+    later than the supervisor's, so all other settings are ignored and keep their defaults. Raises the same errors as
+    `load`, for the keys that it reads.
     """
     whole, faults = ({}, []) if path is None else _parse(path)
     origins: dict[str, str] = {}
@@ -150,7 +151,10 @@ def _apply_environment(tree: Tree, env: Mapping[str, str], origins: dict[str, st
 
 
 def _choose_processes(tree: Tree) -> None:
-    """Defaults the process counts to "auto". That is done here so that `Settings()` is machine-independent."""
+    """Defaults the process counts to "auto", which chooses them from this machine's resources.
+
+    The default is applied here, and not in `Settings`, so that `Settings()` is the same on every machine.
+    """
     gateway, blocks = tree.setdefault("gateway", {}), tree.setdefault("blocks", {})
     if not isinstance(gateway, dict) or not isinstance(blocks, dict):
         return

@@ -142,7 +142,10 @@ def find_setting_conflicts(settings: Settings) -> Iterator[tuple[Fault, tuple[st
 
 
 def find_supervisor_conflicts(settings: Settings) -> Iterator[Fault]:
-    """Yields a fault for each listener on the supervisor's address. An unsupervised daemon may use that address."""
+    """Yields a fault for each listener whose address is reserved for the supervisor, the process that runs the daemon.
+
+    A daemon that runs without a supervisor may use that address.
+    """
     grpc = settings.listen.grpc
     reserved = Address(host=grpc.host, port=grpc.port + SUPERVISOR_PORT_OFFSET)
     for name, address in settings.listen_addresses.items():

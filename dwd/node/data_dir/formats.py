@@ -73,4 +73,4 @@ FORMATS = (
     Format("evidence package", _OUTSIDE, evidence_packages.FORMAT),
 )
 MIGRATIONS = (*(one.description for one in catalogue.MIGRATIONS), *OFFLINE.descriptions)
-"""All migrations: first those of Raft groups, then those of nodes."""
+"""All data migrations: first those of the Raft groups' databases, then those of each node's local files."""

@@ -21,7 +21,7 @@ def paths_of(settings: Settings) -> Paths:
 
 
 class DataClaim:
-    """The lock on the data directory. `fresh` means that the directory was empty, and has just been claimed."""
+    """The lock on the data directory. `fresh` means that the directory was unused until this lock was taken."""
 
     def __init__(self, descriptor: int, *, fresh: bool) -> None:
         self._descriptor = descriptor

@@ -1,14 +1,13 @@
 """Detects that a directory is an older copy of the one this node last used, as after a restore or rollback.
 
-Each start writes a new token into the directory, and records the expected token in the identity directory. An older
-copy holds an older token.
+Each start of the node writes a new random token into the directory, and records that token in the identity directory.
+An older copy holds an older token.
 
-    identity_dir/starts.json   {directory: [tokens that count as current]}; two while one replaces the other
+    identity_dir/starts.json   {directory: [valid tokens]}; the old and the new one while a token is being replaced
     DIRECTORY/started          the token
 
 An old Raft log may lack entries and votes that this node acknowledged, so it is treated like a truncated log
 (dwd.raft.core.unverified_tail). An old device may lack fragments, so the cluster checks which ones it still has.
-
 Hazard: a rollback to a moment *after* the node's last start is not detected, because the token is the same. So if you
 roll back the disk of a stopped node, also empty the directory before you start the node.
 """
@@ -62,7 +61,7 @@ class StartTokens:
     def renew(self, directory: Path) -> None:
         """Writes a new token, which marks the directory as current. Raises StorageFailed.
 
-        Call this only after any action taken because of `is_old` is durable.
+        After this, `is_old` returns False. So if the directory was old, first make the response to that durable.
         """
         present, new = self._read_token(directory), self._rng.token_bytes(TOKEN_BYTES).hex()
         self._save(directory, [present, new])

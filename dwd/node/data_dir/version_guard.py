@@ -1,4 +1,8 @@
-"""Stops a node whose binary is too old for its cluster, and records the data's version for the next binary."""
+"""Stops a node whose binary is too old for its cluster, and records the cluster's active version in node.json.
+
+The active version determines which data formats the cluster may use. A binary that starts later reads it to check that
+it supports the data.
+"""
 
 from __future__ import annotations
 
@@ -64,7 +68,7 @@ class VersionGuard:
         return Progress.IDLE
 
     async def save_version(self) -> None:
-        """Saves the highest active version of the local groups. Raises StorageFailed, Corrupt."""
+        """Saves the highest active version of this node's Raft groups. Raises StorageFailed or Corrupt."""
         version = max(map(self._meta.version, filter(self._host.serves, self._host.groups())), default=0)
         # A new replica climbs through all earlier versions, which says nothing about its cluster.
         if version != self._marked and version >= SERIES[0].version:
@@ -81,9 +85,10 @@ class VersionGuard:
             self._marked = version
 
     def _require_supported(self) -> None:
-        """Raises VersionRefused if the control group's version is too new for this binary.
+        """Raises VersionRefused if the control Raft group's version is too new for this binary.
 
-        node.json does not show such a version if this node was down, or if its data directory is new.
+        The check of node.json at startup is not enough. That file is outdated if this node was down when the version
+        rose, or if its data directory is new.
         """
         if not self._host.serves(CONTROL_GROUP):
             with suppress(NotFound):
@@ -96,7 +101,8 @@ class VersionGuard:
 async def guard_version(node_context: NodeContext, metadata: Metadata) -> AsyncIterator[VersionGuard]:
     """Yields a `VersionGuard`, and saves the active version once more on exit.
 
-    The last save is needed because a rollback starts the earlier binary immediately.
+    The last save is needed because a rollback of an upgrade starts the earlier binary immediately. That binary reads
+    the saved version.
     """
     worker = VersionGuard(
         host=metadata.host,

@@ -46,7 +46,11 @@ _REPLACED = metrics.counter(
 
 @frozen
 class ProcessSetup:
-    """The setup shared by all device processes. `python -m` runs `module`, and `calls` handles their requests."""
+    """The setup shared by all device processes.
+
+    Each process is started with `python -m` and the arguments in `module`. `calls` handles the requests that the
+    processes send to the daemon.
+    """
 
     module: Sequence[str]
     build: str
@@ -136,7 +140,7 @@ class DeviceProcess:
             await self.call_and_record_status(DeviceServer.check)
 
     async def may_return(self) -> bool:
-        """Returns whether the device is ready to be reopened. It never is after a failed write or sync."""
+        """Returns whether the device is ready to be reopened. After a failed write or sync, it always returns False."""
         with suppress(DwError):
             return not self._poisoned and await self.call(DeviceServer.may_return)
         return False
@@ -155,7 +159,7 @@ class DeviceProcess:
         _ = await asyncio.wait({self._running})
 
     async def call(self, method: Callable[[Any, *Ts], Awaitable[R]], *arguments: *Ts) -> R:
-        """Invokes a method of `DeviceServer`. Raises what that raises, and Unavailable."""
+        """Invokes a method of `DeviceServer` in the device process. Raises the method's errors, or Unavailable."""
         return await invoke(self._require_child().line, method, *arguments)
 
     async def call_and_record_status(self, method: Callable[[Any, *Ts], Awaitable[Status]], *arguments: *Ts) -> None:

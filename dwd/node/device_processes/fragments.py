@@ -1,4 +1,7 @@
-"""Sends the daemon's own fragment requests, and those that came over gRPC, to the processes of its devices."""
+"""Forwards requests for erasure-coded fragments from the daemon to the process that runs each device.
+
+These are the daemon's own requests, and those that other nodes sent to it over gRPC.
+"""
 
 from __future__ import annotations
 
@@ -91,11 +94,14 @@ class ProcessFragments:
     async def aged(
         self, device: DeviceId, after: FragmentKey, limit: int, before: Stamp
     ) -> list[tuple[CopyKey, Owner | None]]:
-        """Lists up to `limit` fragments past `after` whose blocks are older than `before`, with their owners."""
+        """Lists up to `limit` fragments after the key `after`, each with the object that owns it.
+
+        Only fragments of blocks that are older than the timestamp `before` are listed.
+        """
         return await process_of(self.processes, device).call(DeviceServer.aged, after, limit, before)
 
     async def raise_fence(self, device: DeviceId, epoch: LayoutEpoch) -> None:
-        """Makes the device reject writes that use a layout older than `epoch`."""
+        """Makes the device reject writes that use a layout (placement table) older than version `epoch`."""
         await process_of(self.processes, device).call(DeviceServer.raise_fence, epoch)
 
     async def stats(self, *, recount: bool = True) -> tuple[DeviceStats, ...]:

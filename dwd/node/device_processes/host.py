@@ -94,7 +94,10 @@ class ProcessHost:
         _ = process_of(self._processes, device).send_socket(connection, NewStream())
 
     async def pass_bulk_socket(self, device: DeviceId, bulk: BulkListener, context: Context) -> None:
-        """Passes a bulk socket to the device's process. The daemon keeps a copy, to shut it down when the call ends."""
+        """Accepts another node's data connection (a bulk socket), and passes it to the device's process.
+
+        The daemon keeps a copy of the socket, to shut it down when the gRPC call that requested it ends.
+        """
         process = process_of(self._processes, device)
         process.require_responsive()  # a refusal after the ticket would look like a firewall
         async with bulk.accept_with_ticket(context) as connection:

@@ -20,9 +20,10 @@ STREAM_BYTES_MAX = 65_536
 
 @frozen
 class ProcessConfig:
-    """The startup configuration, which is the first frame that a device process reads.
+    """The startup configuration, which is the first message that a device process reads.
 
-    `calls` and `streams` are inherited file descriptors.
+    `calls` and `streams` are inherited file descriptors. `calls` carries the process's calls to the daemon, and
+    `streams` passes connected sockets in both directions.
     """
 
     options: ProcessOptions

@@ -95,7 +95,10 @@ def _accept_stream(streams: socket.socket, handler: FragmentHandler, tasks: Task
 
 
 async def _serve_stream(connection: socket.socket, stream: NewStream, handler: FragmentHandler) -> None:
-    """Serves fragment requests. Shuts the socket down afterward, as a close would leave the daemon's copy open."""
+    """Serves fragment requests on the socket, and then shuts it down.
+
+    Closing it would not end the connection, because the daemon may hold a copy of the socket.
+    """
     carrier: Opened[Buffer]
     with connection, suppress(OSError):
         try:

@@ -1,4 +1,4 @@
-"""The messages about rebuilds between the daemon and a device process."""
+"""The messages with which the daemon asks a device process to rebuild lost erasure-coded fragments."""
 
 from __future__ import annotations
 
@@ -24,7 +24,10 @@ class RebuildOptions:
 
 @frozen
 class RebuildCall:
-    """A rebuild request, its time limit, and the daemon's view of the cluster. Layouts are fetched on demand."""
+    """A rebuild request, its time limit, and the daemon's view of the cluster.
+
+    It omits the layouts (placement tables), which the process fetches from the daemon when it needs them.
+    """
 
     order: RebuildOrder
     seconds: float

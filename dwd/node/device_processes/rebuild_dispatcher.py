@@ -52,9 +52,10 @@ class RebuildDispatcher:
         return self.fallback.answers(device)
 
     async def rebuild(self, order: RebuildOrder, *, deadline: float) -> RebuildReport:
-        """Runs the order in a device process, or else in the daemon. May also raise DeadlineExceeded.
+        """Runs the rebuild in a device process, or else in the daemon.
 
-        If the caller is canceled, the process continues until the deadline at most.
+        Raises DeadlineExceeded if the process does not respond in time. If the caller is canceled, the process
+        continues until the deadline at most.
         """
         if (process := self._choose_process(order)) is not None:
             try:
@@ -66,7 +67,8 @@ class RebuildDispatcher:
     def _choose_process(self, order: RebuildOrder) -> DeviceProcess | None:
         """Returns the process of the first target device that is serving.
 
-        An order from release 1.2 may name several of a node's devices. That one process then writes to all of them.
+        A request from release 1.2 may target several of this node's devices. The chosen process then writes to all of
+        them.
         """
         for block in order.blocks:
             targets = [target.device for target in block.make]

@@ -1,4 +1,4 @@
-"""Opens a `RebuildSession` when a device process gets a rebuild request, and closes it when requests stop.
+"""Opens a `RebuildSession` when a device process is asked to rebuild fragments, and closes it when requests stop.
 
 The session's module is imported at the first request, so a process that never rebuilds does not load gRPC.
 """

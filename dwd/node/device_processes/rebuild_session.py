@@ -1,7 +1,7 @@
 """Rebuilds fragments inside the process of the target device. It fetches the source fragments directly.
 
-Invariant: the process keeps no view of the cluster between rebuilds. Each request includes the devices, their addresses
-and the node's certificate. Only layouts are cached, and those never change.
+Invariant: a rebuild never relies on a view of the cluster from an earlier request. Each request includes the devices,
+their addresses and the node's certificate. Only layouts (placement tables) are cached, and those never change.
 """
 
 from __future__ import annotations

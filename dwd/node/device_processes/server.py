@@ -35,7 +35,7 @@ class ProcessRebuilds(Protocol):
 
     @property
     def lag_seconds(self) -> float:
-        """The recent lag of the event loop during a rebuild. Clients of the device share that loop."""
+        """The recent lag of the event loop during a rebuild. It also delays client requests, which share that loop."""
         ...
 
     async def rebuild(self, call: bytes) -> bytes:
@@ -108,11 +108,14 @@ class DeviceServer:
         return await self._host.fragments.stats(recount=recount)
 
     async def aged(self, after: FragmentKey, limit: int, before: Stamp) -> list[tuple[CopyKey, Owner | None]]:
-        """Returns a page of the fragments after `after` whose blocks are older than `before`, with their owners."""
+        """Lists up to `limit` fragments after the key `after`, each with the object that owns it.
+
+        Only fragments of blocks that are older than the timestamp `before` are listed.
+        """
         return await self._host.fragments.aged(self._id, after, limit, before)
 
     async def raise_fence(self, epoch: LayoutEpoch) -> None:
-        """Makes the device reject writes that use a layout older than `epoch`."""
+        """Makes the device reject writes that use a layout (placement table) older than version `epoch`."""
         await self._host.fragments.raise_fence(self._id, epoch)
 
     async def copy_metadata(self, request: Request) -> Reply:

@@ -1,6 +1,7 @@
-"""Shared-memory counters with which the daemon signals changes in the control group to its gateway workers.
+"""Signals changes in cluster-wide state to the gateway workers, through counters in shared memory.
 
-The memory holds these u64 values, in native byte order:
+That state is stored in the database of the control Raft group. The daemon writes the counters, and its gateway workers
+(extra processes that serve S3) read them. The memory holds these u64 values, in native byte order:
 
     [generation number of the control group's current database]
     [number of changes] for each `Part` of the control state
@@ -33,7 +34,10 @@ class ChangeCounters:
         self._lock = threading.Lock()
 
     def increment(self, parts: frozenset[Part], live: int) -> None:
-        """Increments the counters of these parts. Any thread may call it, even after `close`."""
+        """Increments the counters of these parts, and records `live`, the generation number of the current database.
+
+        Any thread may call it, even after `close`.
+        """
         with self._lock:
             self._numbers[0] = max(live, self._numbers[0])
             for part in parts:

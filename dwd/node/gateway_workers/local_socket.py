@@ -1,4 +1,4 @@
-"""Connects a worker to its own node's devices over Unix sockets, which need no TLS or authentication ticket.
+"""Connects a gateway worker process to its own node's devices over Unix sockets, which need no TLS or authentication.
 
 The worker inherits a datagram socket to the daemon, called the local socket. For each stream, the worker creates a
 socket pair and sends one end over the local socket. If the target device runs in its own process, the datagram also

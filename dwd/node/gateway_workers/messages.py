@@ -1,4 +1,7 @@
-"""The payloads of the calls between a daemon and its workers. All but the frequent ones are JSON."""
+"""Defines the messages between a daemon and its gateway workers, the extra processes that serve S3.
+
+The most frequent messages are binary, and the others are JSON.
+"""
 
 from __future__ import annotations
 
@@ -28,13 +31,13 @@ from dwd.runtime.observability.increments import Increments
 from dwd.runtime.observability.recent_lines import NewLines
 
 ROUND = struct.Struct(">QQ")
-"""The reply to READ_ROUND: the log index to read at, and the generation number of the current database."""
+"""The reply to a ReadIndex request: the Raft log index to read at, and the shard database's generation number."""
 ROUND_REQUEST = struct.Struct(">Q")
 """One shard's id in a ReadIndex request. A request has one such entry per shard."""
 ROUND_HEAD = struct.Struct(">Q?")
-"""The header of a read round's reply: the shard, and whether an error follows instead of a ROUND."""
+"""The header of a ReadIndex reply: the shard's id, and whether an error follows instead of a ROUND."""
 AGE = struct.Struct(">d")
-"""The reply to CONFIRM: the maximum age of the local control state, in seconds."""
+"""The reply to `Verb.CONFIRM`: by how many seconds this node's copy of the cluster-wide state may be out of date."""
 
 
 class _Message(BaseModel):
@@ -109,7 +112,10 @@ class WorkerReport(_Message):
 
 
 class Step(IntEnum):
-    """The next step of a forwarded request. It is the first byte of the daemon's reply to PASS_ON and NEXT."""
+    """The next step of a request that a worker has forwarded to the daemon.
+
+    It is the first byte of the daemon's reply to `Verb.PASS_ON` and `Verb.NEXT`.
+    """
 
     WORKING = auto()
     WANTS_BODY = auto()
@@ -120,7 +126,10 @@ class Step(IntEnum):
 
 @frozen(kw_only=False)
 class Forwarded:
-    """A forwarded request. Its strings may hold invalid UTF-8, which only `json` preserves."""
+    """A request that a worker forwards to the daemon.
+
+    Its strings may hold invalid UTF-8. It is encoded with the `json` module, which preserves such strings.
+    """
 
     target: str = field(repr=False)
     headers: dict[str, str] = field(repr=False)

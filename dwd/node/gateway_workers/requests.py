@@ -26,9 +26,9 @@ WAITING_MAX = 50_000
 BATCH_MAX = 500
 """The most entries in one batch. Each request record and each object tracked for ransomware counts as one entry."""
 FOLLOWED_MAX = 100
-"""The most objects that one aggregate record tracks. Further requests start a new record."""
+"""The most objects that one aggregate record lists for ransomware detection. Further requests start a new record."""
 SAMPLE_EVERY = 4
-"""The sampling interval for requests that are not aggregated. Only one in this many keeps its content sample."""
+"""Of the requests that are reported one by one, only one in this many includes the first bytes of its data."""
 _FIELDS = (
     *("id", "address", "tls_version", "action", "bucket", "key", "version", "credential", "who", "role"),
     *("presigned", "size", "code", "refused", "unproven", "notes"),

@@ -2,11 +2,11 @@
 
 A rotation has these steps:
 
-1. It creates a new CA, and stores its encrypted key in the control group. Each node trusts the CA once it sees it
+1. It creates a new CA, and stores its encrypted key in the control Raft group. Each node trusts the CA once it sees it
 there.
 2. It waits until all nodes trust the new CA. This includes nodes that are down, which would otherwise be locked out.
 3. It gives operators time to fetch the new CA. dwctl updates its trusted CAs whenever it contacts the cluster.
-4. It makes the new CA the signing one. One command does this, and lists the nodes known to trust the CA.
+4. It makes the new CA the one that signs. One Raft command does this, and lists the nodes known to trust the CA.
 5. It waits until each node has issued itself a certificate from the new CA. This causes no downtime.
 
 The old CA stays trusted for existing operators and tokens until it is dropped. A crash at any point is safe: each step
@@ -60,7 +60,10 @@ class Certificates(Protocol):
     """Fetches the certificate state of nodes."""
 
     async def held(self, node: NodeId) -> Held:
-        """Returns the node's issuer and trusted CAs. Raises DwError if it does not respond."""
+        """Returns the CA that issued the node's certificate, and the CAs that the node trusts.
+
+        Raises DwError if the node does not respond.
+        """
         ...
 
 
@@ -189,7 +192,7 @@ class RotateAuthorityKind:
             await job.control(DropAuthority(name=row.name, nodes=tuple(node.node for node in topology.nodes)))
 
     async def _find_new_ca(self, old: str) -> str | None:
-        """Returns the name of the new CA, whether staged or active, or None if there is none."""
+        """Returns the name of the CA that replaces `old`, or None if there is none. It need not be signing yet."""
         topology = await self._nodes.topology()
         row = _find_staged(topology)
         if row is not None:

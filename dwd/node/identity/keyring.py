@@ -1,4 +1,6 @@
-"""Updates this node's keyring from the control group, where a key rotation stores an encrypted copy for each node.
+"""Updates this node's keyring from the control group, which is the Raft group for cluster-wide state.
+
+A key rotation stores an encrypted copy of the keyring there for each node.
 
 The new keyring enters the control group's log before any secret that is encrypted with it. A node that has such a
 secret therefore also has the keyring in its replica. A request may still read the secret before the keyring in memory
@@ -21,7 +23,7 @@ _log = structlog.get_logger("dwd.node")
 
 
 class KeyringSync:
-    """Updates this node's keyring in place, so that all users of the keyring and its views get the new keys.
+    """Updates this node's keyring in place, so that all code that uses the keyring gets the new keys.
 
     Call `refresh` when the control group changes.
     """

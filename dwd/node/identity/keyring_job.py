@@ -3,11 +3,11 @@
 A rotation has these steps:
 
 1. It creates the new key, encrypts a copy for every node, and stores all copies with one atomic command.
-2. It rewraps the CA key, access key secrets, bucket keys and named keys, page by page.
+2. It rewraps the CA key, access key secrets, bucket keys and named (SSE-KMS) keys, page by page.
 3. It removes the old key from every node's keyring, once nothing is wrapped with that key.
 
 Objects are not touched, because the cluster key does not wrap their data keys. Bucket keys, named keys and customers'
-keys do. A node that is down gets its keyring from the control group later.
+keys do. A node that is down gets its keyring from the control Raft group later.
 
 A crash at any point is safe. A new key that was not committed is discarded, each wrapped key is replaced by
 compare-and-swap, and old keys stay until the last step.

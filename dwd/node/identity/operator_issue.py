@@ -1,8 +1,8 @@
 """Implements `dwd operator-issue`, which replaces an operator's expired or lost certificate.
 
 The command authenticates to the local daemon with the node's private key, which already grants all the node's rights.
-The daemon signs the certificate, and records that in its log and in the operator's row. An existing operator key in the
-directory is reused. Otherwise a new one is generated.
+The daemon signs the certificate, and records that in its log and in the cluster's list of operators. If the output
+directory already has an operator key, that key is reused. Otherwise a new one is generated.
 """
 
 from __future__ import annotations
@@ -36,10 +36,10 @@ class IssuedDirectory:
 async def issue_operator_certificate(
     settings: Settings, name: str, role: str, out: Path, *, clock: Clock
 ) -> IssuedDirectory:
-    """Writes a dwctl context into `out`. An empty `role` keeps the operator's current one.
+    """Obtains a certificate for an operator, and writes the files that dwctl needs to connect into `out`.
 
-    Raises NotFound (no node here), Unavailable (the daemon is stopped or has no quorum), InvalidArgument, or
-    SafetyRefused (the last admin would be demoted).
+    An empty `role` keeps the operator's current one. Raises NotFound (no node here), Unavailable (the daemon is stopped
+    or has no quorum), InvalidArgument, or SafetyRefused (the last admin would be demoted).
     """
     identity = identities.load(paths_of(settings).identity, clock=clock)
     key_file = out / "operator.key"
@@ -75,13 +75,16 @@ async def issue_operator_certificate(
 
 
 def _own_addresses(settings: Settings) -> dict[str, str]:
-    """Returns where this node listens. Just after a move, the cluster still lists its former addresses."""
+    """Returns this node's addresses from its settings. If they just changed, the cluster still lists the old ones."""
     addresses = {"grpc": settings.advertise, "s3": settings.listen.s3, "admin": settings.listen.admin}
     return {name: str(address) for name, address in addresses.items() if address.port}
 
 
 def _is_context(path: Path) -> bool:
-    """Returns whether the file already holds a dwctl context. Such a file is kept, since it may have more details."""
+    """Returns whether the file already holds dwctl's connection settings.
+
+    Such a file is kept, since it may have more details than a new one would.
+    """
     try:
         return "operator" in json.loads(read_text(path))
     except (OSError, ValueError, TypeError, DwError):

@@ -2,7 +2,7 @@
 
 The nodes then cannot connect to each other, so no Raft group can start and the cluster cannot renew certificates. This
 command signs offline instead. The node's private X25519 key (sealing.key) decrypts the cluster keyring. That keyring
-decrypts the CA key, which is in the local control database.
+decrypts the CA key, which is in this node's database of the control group, the Raft group for cluster-wide state.
 
 The new certificate is backdated to the start of the old one, so that machines with unset clocks accept it. Once a
 quorum of nodes has restarted, each renews its certificate as usual (`dwd.node.identity.renewal`).
@@ -65,7 +65,7 @@ class RecoveredIdentity:
 
 @frozen
 class StoppedControl:
-    """The control state of a stopped node. `stamp` is the time of the last change that it applied."""
+    """A stopped node's replica of the control group. `stamp` is the timestamp of the last change that it applied."""
 
     topology: Topology
     stamp: Stamp

@@ -1,6 +1,7 @@
-"""Runs the daemon's checks and audit logging for requests that a worker serves itself.
+"""Runs the daemon's checks and audit logging for requests that a gateway worker process serves itself.
 
-This applies only to buckets that are audited or need extra checks.
+This applies only to buckets that are audited or need extra checks. The worker calls ADMIT before it serves such a
+request, and RELEASE afterward. Between the two calls, the request is open.
 
 Invariant: the middleware's observers see each such request exactly once, even if its worker dies.
 """

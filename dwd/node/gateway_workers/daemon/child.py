@@ -47,8 +47,8 @@ class Child(ChildProcess):
     def is_resting(self) -> bool:
         """Returns whether the worker is idle.
 
-        A worker with a connection waiting to be accepted is not idle. The daemon checks this itself, because a hung
-        worker cannot call WAKE.
+        An idle worker normally tells the daemon when it gets a request, but a hung worker cannot. So the daemon also
+        checks for connections that wait to be accepted. If there is one, the worker is not idle.
         """
         return (
             self._is_idle and not (self._is_woken or self._backlog.poll(0)) and self._handler.news() == self._sent_state
@@ -92,7 +92,11 @@ async def start_child(
     clock: Clock,
     rounds: RoundServer | None = None,
 ) -> AsyncIterator[Child]:
-    """Starts a worker, and kills it on exit. `config_for` receives its call socket and local socket. Raises OSError."""
+    """Starts a worker, and kills it when the context exits. Raises OSError.
+
+    `config_for` builds the worker's configuration from two file descriptors. The first carries the worker's calls to
+    the daemon, and the second opens streams to this node's devices.
+    """
     async with AsyncExitStack() as stack:
         tasks = await stack.enter_async_context(Tasks("gateway worker", log_if_bug))
         (heartbeats, its_heartbeats), (calls, its_calls) = await open_socket_pair(stack), await open_socket_pair(stack)

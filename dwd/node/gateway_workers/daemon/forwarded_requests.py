@@ -1,6 +1,7 @@
-"""Executes the requests that one worker forwards to the daemon.
+"""Executes the S3 requests that one gateway worker process forwards to the daemon.
 
-Each request buffers at most one chunk of its body and two chunks of its reply.
+The worker fetches each reply in steps (see `Step`). Each request buffers at most one chunk of its body and two chunks
+of its reply.
 """
 
 from __future__ import annotations

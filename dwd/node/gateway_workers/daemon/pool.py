@@ -1,7 +1,8 @@
-"""Manages a node's gateway workers and their listening sockets.
+"""Manages a node's gateway workers (extra processes that serve S3) and their listening sockets.
 
-Invariant: the daemon keeps every listening socket open, and accepts on those whose worker is not serving. So a worker
-that dies loses only its own connections, and a node whose workers cannot start still serves S3.
+Invariant: the daemon keeps every listening socket open. While a socket's worker is not serving, the daemon accepts its
+connections instead. So a worker that dies loses only its own connections, and a node whose workers cannot start still
+serves S3.
 """
 
 from __future__ import annotations

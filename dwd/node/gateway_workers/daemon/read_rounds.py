@@ -24,7 +24,7 @@ from dwd.runtime.tasks import Tasks
 
 
 class RoundServer:
-    """Serves all workers of a node. `run_round` is the handler of READ_ROUND."""
+    """Serves the ReadIndex requests of all workers of a node. The callback `run_round` runs one round for a shard."""
 
     def __init__(self, run_round: Callable[[IpcCall], Awaitable[bytes]], clock: Clock, tasks: Tasks) -> None:
         self._run_round, self._clock, self._tasks = run_round, clock, tasks

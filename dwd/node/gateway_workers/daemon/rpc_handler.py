@@ -50,7 +50,7 @@ class WorkerRpcHandler:
         self._host, self._meta, self._databases = metadata.host, metadata.client, metadata.databases
 
     def handlers(self, tasks: Tasks) -> Handlers:
-        """Returns the handlers for one worker. `tasks` ends with that worker."""
+        """Returns the call handlers for one worker. `tasks` must be closed when that worker exits."""
         return {
             Verb.READ_ROUND: self.read_round,
             Verb.PROPOSE: self._propose,
@@ -114,18 +114,20 @@ class WorkerRpcHandler:
         return codec.encode_answer(await self._meta.read_group(self._group(call), query, deadline=call.deadline))
 
     async def _confirm_freshness(self, _call: IpcCall) -> bytes:
-        """Confirms that the local control state is fresh, and returns its age.
+        """Confirms that this node's replica of the control Raft group is up to date, and returns its age in seconds.
 
-        Also waits for the stale-disk check, because a worker starts serving after the first reply.
+        It also waits for the startup check of whether this region's disks were rolled back. A worker starts serving as
+        soon as it has its first reply to this call.
         """
         await self._meta.freshness.ensure()
         await self._await_first_check()
         return AGE.pack(self._meta.freshness.age_seconds())
 
     def _group(self, call: IpcCall) -> GroupId:
-        """Returns the call's group.
+        """Returns the Raft group that the call is for.
 
-        Raises Unavailable if the worker may have authorized the caller from a quarantined control group replica.
+        Raises Unavailable if this node's replica of the control group is quarantined. The worker may have used that
+        replica to authorize its client.
         """
         if not self._host.serves(CONTROL_GROUP):
             self._meta.freshness.require()

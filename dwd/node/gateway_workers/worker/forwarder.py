@@ -1,4 +1,7 @@
-"""Forwards requests to the daemon. The client's body is read only when the daemon asks for a piece of it."""
+"""Forwards S3 requests from a gateway worker process to the daemon.
+
+The client's body is read only when the daemon asks for a piece of it.
+"""
 
 from __future__ import annotations
 
@@ -38,8 +41,9 @@ class Forwarder:
     def is_needed(self, head: RequestHead, operation: Operation) -> bool:
         """Returns whether the daemon must handle the request.
 
-        While any caller is suspect, all POST form uploads are forwarded. A form names its signer in the body, and a
-        request cannot be forwarded once its body has been read.
+        The daemon handles the requests of callers that intrusion detection suspects. While there is any such caller,
+        all POST form uploads are forwarded too. A form names its signer in the body, and a request cannot be forwarded
+        once its body has been read.
         """
         return (bool(self.suspected) and operation is Operation.POST_OBJECT) or not self._is_plain(head, operation)
 

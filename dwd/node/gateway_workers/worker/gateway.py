@@ -1,4 +1,7 @@
-"""Builds a worker's S3 server from the same components as the daemon's, and answers the daemon's heartbeats."""
+"""Builds the S3 server of a gateway worker process, and answers the daemon's heartbeats.
+
+The server is made of the same components as the daemon's own.
+"""
 
 from __future__ import annotations
 
@@ -67,9 +70,9 @@ NO_NODE = NodeId(0)
 
 
 class Gateway:
-    """A worker's S3 server, and the `Directory` of its channels.
+    """A worker's S3 server. It also implements `Directory`, which gives gRPC channels the addresses of nodes.
 
-    Call `open` first. It accepts connections after the first heartbeat.
+    Call `open` first. The server accepts connections after the daemon's first heartbeat.
     """
 
     _store: ErasureBlockStore
@@ -105,7 +108,7 @@ class Gateway:
     async def open(self, stack: AsyncExitStack) -> Handlers:
         """Builds the server, and returns the handlers for the daemon's calls.
 
-        Raises InvalidArgument node.bad_certificate.
+        Raises InvalidArgument if the S3 listener's TLS certificate cannot be used.
         """
         process, meta, settings = self._process, self._meta, self._process.settings
         sync = KeyringSync(identity=process.identity, ring=process.keyring, keep_at=None, view=meta.view)

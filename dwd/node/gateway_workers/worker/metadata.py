@@ -1,9 +1,10 @@
-"""Gives a gateway worker access to metadata through the daemon.
+"""Gives a gateway worker, an extra process that serves S3, access to metadata through the daemon.
 
 `MetaClient` treats the worker as a follower, and the daemon as the leader of every Raft group.
 
-Before a read, the worker asks the daemon to confirm that its replica is current. The worker then reads the daemon's
-database directly. The worker encodes commands in its own client sessions, and the daemon routes the encoded bytes.
+Before a read, the worker asks the daemon to confirm that the daemon's replica is current. The worker then reads the
+daemon's database directly. For a write, the worker encodes the command in its own Raft client session, and the daemon
+routes the encoded bytes.
 """
 
 from __future__ import annotations
@@ -52,13 +53,16 @@ class DaemonPeer:
         self._line, self._counters, self._databases = line, board, databases
 
     def catch_up(self) -> None:
-        """Updates this process's view of the control state to match the daemon's."""
+        """Updates this process's view of the control Raft group's state to match the daemon's."""
         if parts := self._counters.look():
             self._databases.update_generation(CONTROL_GROUP, self._counters.live)
             self._databases.notify_watchers(parts)
 
     async def call(self, verb: Verb, group: GroupId, payload: bytes = b"", *, deadline: float | None = None) -> bytes:
-        """Calls the daemon, then refreshes the control state, because the reply may depend on new keys or layouts."""
+        """Calls the daemon, and then updates this process's view of the control Raft group's state.
+
+        The update is needed because the reply may refer to keys or block placement tables that were just added.
+        """
         answer = await self._line.call(verb, group, payload, deadline=deadline)
         self.catch_up()
         return answer
@@ -142,7 +146,10 @@ class ConsensusProxy:
 
 
 class DaemonFreshness(Freshness):
-    """Checks that a worker's control state is fresh. Asks the daemon again once the last confirmation expires."""
+    """Checks that a worker's view of the control Raft group is up to date.
+
+    It asks the daemon again once the last confirmation expires.
+    """
 
     def __init__(self, host: Consensus, daemon: DaemonPeer, clock: Clock) -> None:
         super().__init__(host, clock)

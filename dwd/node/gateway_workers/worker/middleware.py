@@ -1,4 +1,4 @@
-"""Runs a worker's request checks and audit logging in the daemon, since a worker has neither of its own."""
+"""Runs a gateway worker's request checks and audit logging in the daemon, since a worker has neither of its own."""
 
 from __future__ import annotations
 

@@ -34,10 +34,10 @@ GATHER_SECONDS = 0.1
 BATCH_BYTES = 256 * KIB
 """The size at which a batch is sent without further waiting. A larger command must be sent alone."""
 DEADLINE_SPREAD_SECONDS = 1.0
-"""How far a command's deadline may differ from that of a batch's first command for it to join the batch."""
+"""A command joins a batch only if its deadline is within this much of the deadline of the batch's first command."""
 
 Send = Callable[[GroupId, bytes, float], Awaitable[tuple[Outcome, bool]]]
-"""A callback that makes the daemon run `Router.propose`."""
+"""A callback that has the daemon propose an encoded command to a Raft group, through `Router.propose`."""
 
 
 class _Command(NamedTuple):
@@ -55,7 +55,10 @@ class _Batch:
 
 
 class ProposalBatcher:
-    """Batches one worker's proposals. The per-session limit on commands in flight bounds how many can wait."""
+    """Batches one worker's proposals.
+
+    It needs no queue limit of its own, because each Raft client session limits its commands in flight.
+    """
 
     def __init__(self, send: Send, tasks: Tasks) -> None:
         self._send, self._tasks = send, tasks

@@ -32,7 +32,8 @@ _Reads: TypeAlias = list[tuple[float, asyncio.Future[LogIndex]]]
 class RoundClient:
     """Requests ReadIndex rounds from the daemon. `over` completes when the connection ends.
 
-    Before reads resume, it calls `on_round` with the shard and the number of its live database.
+    After a round, and before its reads resume, it calls `on_round`. The arguments are the shard and the generation
+    number of the shard's current database.
     """
 
     def __init__(
@@ -87,7 +88,7 @@ class RoundClient:
                 self._due.set()
 
     def _expire_reads(self) -> None:
-        """Fails the reads that a stalled daemon has left waiting, and forgets clients that are gone."""
+        """Fails the reads that a stalled daemon has left waiting past their deadline, and drops canceled reads."""
         now = self._clock.monotonic()
         error = Unavailable("gateway.no_answer", "the daemon did not confirm a read in time", hint="try another node")
         batches = (*self._waiting.values(), *self._in_flight.values())

@@ -48,14 +48,14 @@ FREQUENT = frozenset(
 )
 _DELETIONS = frozenset({Operation.DELETE_OBJECT, Operation.DELETE_OBJECTS})
 _CHECKED_LATE = frozenset({Operation.POST_OBJECT, Operation.DELETE_OBJECTS})
-"""The operations whose caller or keys are known only from the body."""
+"""The operations whose caller or object keys are known only after the request body has been read."""
 _READ_EFFECTS = frozenset({Effect.READ, Effect.LIST})
 
 
 class Triage:
     """Decides whether the worker or the daemon handles a request.
 
-    It also implements `dwd.objects.restores_port.Restores`, in case a restore begins during a request.
+    It also implements `dwd.objects.restores_port.Restores`, in case a restore from a backup begins during a request.
     """
 
     def __init__(self, view: ControlView, databases: GuestDatabases) -> None:
@@ -86,7 +86,7 @@ class Triage:
         return level > (Audit.WRITES if effect in _READ_EFFECTS else Audit.OFF) or is_guarded(self._view, bucket)
 
     def are_running(self) -> bool:
-        """Returns whether any restore job is live."""
+        """Returns whether any job that restores from a backup has yet to finish."""
         jobs = self._view.live_jobs()
         return bool(jobs) and any(job.kind == RESTORE for job in jobs)
 
