@@ -1,11 +1,11 @@
-"""Applies committed entries to one group's state machine, on a dedicated work queue.
+"""Applies committed entries to one Raft group's state machine, on a dedicated work queue.
 
-Entries committed during a batch join the next batch. Checkpoints, copies and installs use the same queue, so the
-machine never sees concurrent calls.
+Entries committed during a batch join the next batch. Database checkpoints and snapshot installs use the same queue, so
+they never run concurrently with a batch.
 
-If nothing waits for the results, as on a follower without reads, a batch starts at most every GATHER_SECONDS. This
-shares one transaction among several commits, and leaves the CPU to the log writes that the leader waits for. Entries
-that the machine expects to be costly are not delayed, because the next read would wait for all of them.
+If nothing waits for the results, as on a follower without reads, a batch starts at most every GATHER_SECONDS. One
+transaction then covers several commits, which leaves the CPU to the log writes that the leader waits for. Entries that
+the state machine expects to be costly are not delayed, because the next read would wait for all of them.
 
 Invariant: entries are applied once each, in order. Results are reported in that order on the event loop.
 """
@@ -34,10 +34,10 @@ from dwd.runtime.serial import Lane
 SPACE_RETRY_SECONDS = 0.5
 GATHER_SECONDS = 0.1
 CONTROL_GATHER_SECONDS = 0.02
-"""The control group's batching delay.
+"""The batching delay of the control group, which is the Raft group for cluster-wide state.
 
-A linearizable read ends the delay early. However, nodes usually read their local control state directly, and the delay
-makes that state staler. It is therefore shorter than GATHER_SECONDS.
+Nodes usually read that state directly from their own replica. Unlike a linearizable read, such a read does not end the
+delay early. The delay is shorter than GATHER_SECONDS to keep these reads fresh.
 """
 GATHER_ENTRIES = 128
 """A batch starts without delay once this many entries are queued."""

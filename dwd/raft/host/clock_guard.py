@@ -1,14 +1,15 @@
-"""Decides whether the local clock can be trusted, and supplies the timestamps for log entries.
+"""Decides whether the local clock can be trusted, and supplies the timestamps for Raft log entries.
 
 The voters of this node's groups are polled for their time every few seconds (`dwd.raft.host.clocks`). Each sample is
 stored relative to the local *monotonic* clock, so a local wall clock jump is detected without a new poll.
 
-If the clock is skewed (`dwd.raft.core.clocks`), no local replica campaigns or leads until it has been correct for a
-while. This check applies only while a quorum of clocks is known.
+If the clock is skewed (`dwd.raft.core.clocks`), no local replica campaigns or leads until the clock has been correct
+for a while. This check applies only while a quorum of clocks is known.
 
 If the wall clock jumps, timestamps ignore the jump until the peers have been polled again. A group's timestamps never
-decrease, so a single one that is a day ahead would shift all later ones. Shards would then reject new blocks as too
-old. If there is no peer, or none answers for a while, the new time is accepted.
+decrease, so a single one that is a day ahead would shift all later ones. Metadata shards compare the age of each new
+data block with these timestamps, and would reject the blocks as too old. If there is no peer, or none answers for a
+while, the new time is accepted.
 
 Hazard: a monotonic clock that stops during system sleep looks like a wall clock jump. Samples taken after waking
 correct this.

@@ -1,7 +1,8 @@
-"""Polls the other voters' clocks, checks for skew once a second, and transfers leadership if the local clock is wrong.
+"""Polls the clocks of other voters, and transfers this node's leaderships if the local clock is wrong.
 
-It polls at most PEERS_MAX nodes, choosing the lowest IDs so that all nodes use the same ones. Polling is faster while
-no quorum of clocks is known. A newly started node must detect its skew before it can win an election.
+The clocks are compared once a second. At most PEERS_MAX nodes are polled, those with the lowest IDs, so that all nodes
+use the same ones. Polling is faster while no quorum of clocks is known. This lets a newly started node detect a wrong
+clock before it can win an election.
 """
 
 from __future__ import annotations
@@ -96,7 +97,10 @@ class ClockProbe:
         self._poll_now.set()
 
     def _list_peers(self) -> list[NodeId]:
-        """Returns the nodes whose clocks to poll: the other voters of this node's groups, or relay tree neighbors."""
+        """Returns the nodes whose clocks to poll, which are normally the other voters of this node's groups.
+
+        In a large group, a learner uses a few members with the next IDs instead, so that the voters are not overloaded.
+        """
         nodes: set[NodeId] = set()
         for replica in self._engine.replicas.values():
             nodes.update(list_comparison_nodes(replica))

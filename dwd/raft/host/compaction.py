@@ -1,8 +1,9 @@
-"""Decides when and how far to compact a group's log, never past what the state machine holds durably.
+"""Decides when and how far to compact a Raft group's log, never past what the state machine holds durably.
 
 The log is compacted only after a complete database checkpoint, and the newest entries are kept for lagging followers.
 While a snapshot is being sent, the entries after it are also kept. Otherwise, a slow follower would need another
-snapshot as soon as it finished one. These entries are given up only when the shared log exceeds its byte budget.
+snapshot as soon as it finished one. All groups of a node share one log on disk. The kept entries are discarded early
+only if that log exceeds its size limit.
 """
 
 from __future__ import annotations
@@ -155,8 +156,9 @@ class Compaction:
 
 
 def _cap_for_witness(replica: Replica, durable: LogIndex) -> LogIndex:
-    """Lowers `durable` on a witness to the index that enough regular voters have stored.
+    """On a witness, lowers `durable` to the index that enough other voters have stored.
 
-    The witness must keep all later entries, however large its log grows.
+    A witness is a voter without a state machine. It must keep all later entries, however large its log grows, because
+    it may hold their only surviving copy.
     """
     return LogIndex(min(durable, replica.core.status().held)) if replica.witness else durable

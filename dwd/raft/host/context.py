@@ -1,4 +1,7 @@
-"""Holds everything that a replica needs from its host, including the count of rejected messages."""
+"""Defines the services that a Raft replica gets from its host, which runs all replicas of a node.
+
+It also defines the rate-limited log of rejected messages, which is one of those services.
+"""
 
 from __future__ import annotations
 
@@ -64,7 +67,7 @@ class Spawn(Protocol):
 class HostContext:
     node: NodeId
     boot: int
-    """Random bits that tell this run from earlier ones."""
+    """A random number that distinguishes this run of the process from earlier ones."""
     clock: Clock
     guard: ClockGuard
     """Supplies log timestamps, and prevents leading while the clock is skewed."""
@@ -73,9 +76,9 @@ class HostContext:
     departing: Callable[[], bool]
     """Whether this node is about to stop, and so accepts no leadership."""
     standing_back: Callable[[], bool]
-    """Whether this node should avoid leading, because it is failed over or has poor network links.
+    """Whether this node should avoid leading. Its replicas then campaign late, as they do on a slow disk.
 
-    Its replicas then campaign late, as they do on a slow disk.
+    This is the case while a failover has closed the node to clients, or while its network links are poor.
     """
     options: HostOptions
     rejections: RejectionLog
@@ -84,9 +87,9 @@ class HostContext:
     transport: Transport
     spawn: Spawn
     nap: Callable[[GroupId, NodeId, Nap | NapReply], None]
-    """Handles a request to quiesce, or the reply to one (`dwd.raft.host.hibernation`)."""
+    """Handles a request to hibernate an idle group, or the reply to one (`dwd.raft.host.hibernation`)."""
     stir: Callable[[GroupId], None]
-    """Schedules the group for the engine's next turn."""
+    """Schedules the group for the next iteration of the host's main loop (`dwd.raft.host.engine`)."""
     fail: Callable[[GroupId, BaseException], None]
     """Stops the group's broken replica on this node."""
     fetch_snapshot: Callable[[GroupId, SnapshotOffer], None]

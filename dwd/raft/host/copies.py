@@ -1,7 +1,8 @@
-"""Creates and serves outgoing snapshots. Each database copy is made once, shared by receivers, and soon deleted.
+"""Creates Raft snapshots, which are copies of a group's database, and serves them to other nodes.
 
-A copy uses its own thread and read transaction, so the group keeps applying entries. Page hashes are stored beside it.
-A receiver with an older copy sends its hashes and gets only the pages that differ.
+Each copy is made once, shared by all receivers, and deleted soon after its last use. It is made on its own thread in a
+read transaction, so the group keeps applying entries. A hash of each page is stored beside it. A receiver that has an
+older copy sends its own page hashes, and gets only the pages that differ.
 
 Invariants: at most `snapshot_copies_max` copies exist, and one in use is never deleted. A broken transfer can resume
 until its copy has been idle for IDLE_SECONDS.

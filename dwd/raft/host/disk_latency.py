@@ -1,8 +1,9 @@
-"""Detects a slow log disk, by comparing its latency with a limit and with the disks of its peers.
+"""Detects that the disk of the Raft log is slow, so that this node can leave leadership to faster nodes.
 
-A check runs about once a second over the writes of the last `WINDOW_SECONDS`. One spike is not enough: at least
-`BAD_WRITES_MIN` writes must be slow in `LOOKS_TO_SLOW` consecutive checks. A peer must also be twice as fast, or there
-is no better leader. A disk is healthy again only after `LOOKS_TO_SOUND` good checks, so that leadership does not flap.
+The disk's latency is compared with a fixed limit, and with the latencies that peers report. A check runs about once a
+second over the writes of the last `WINDOW_SECONDS`. One spike is not enough: at least `BAD_WRITES_MIN` writes must be
+slow in `LOOKS_TO_SLOW` consecutive checks. Some peer must also be twice as fast, since there is otherwise no better
+leader. A disk is healthy again only after `LOOKS_TO_SOUND` good checks, so that leadership does not flap.
 """
 
 from __future__ import annotations

@@ -1,9 +1,11 @@
-"""The loop that runs all of a node's groups: it drains the inbox, ticks, processes ready groups and flushes log writes.
+"""Runs all Raft groups of a node in one loop.
 
-It sleeps until woken, and never waits for disk or network. After a process pause, the missed ticks count as one, so
-that followers do not campaign. Leaders are told how many ticks were missed, because their peers may have elected
-another leader meanwhile. In an idle cluster, ticks are replaced by less frequent heartbeat exchanges, called pulses
-(`dwd.raft.host.quiet`).
+Each iteration handles received messages, advances the timers (ticks), processes the groups that have work, and starts
+their log writes. The loop sleeps until woken, and never waits for disk or network.
+
+After a process pause, the missed ticks count as one, so that followers do not campaign. Leaders are told how many ticks
+were missed, because their peers may have elected another leader meanwhile. In an idle cluster, ticks are replaced by
+less frequent heartbeat exchanges, called pulses (`dwd.raft.host.quiet`).
 
 Invariant: an error in one group stops only that group on this node. Only failed storage stops the node.
 """

@@ -1,4 +1,4 @@
-"""Handles the messages and requests that the transport receives from other nodes."""
+"""Handles the Raft messages, snapshot requests and replica requests that arrive from other nodes."""
 
 from __future__ import annotations
 

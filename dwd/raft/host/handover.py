@@ -23,7 +23,7 @@ from dwd.raft.core.types import NO_REPLICA, Configuration, Role
 
 PATIENCE_TICKS = 10
 NOT_YET = frozenset({"raft.not_caught_up", "raft.no_heir"})
-"""The error codes for which starting a transfer is retried, because the next heartbeat may remove the cause."""
+"""The error codes after which the start of a transfer is retried. The next heartbeat reply may remove the cause."""
 
 
 @dataclass(slots=True, kw_only=True)

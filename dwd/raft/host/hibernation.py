@@ -1,7 +1,8 @@
-"""Hibernates idle groups, which stops their ticks and heartbeats and closes their state machines.
+"""Hibernates idle Raft groups, which stops their timer ticks and heartbeats and closes their state machines.
 
-The leader asks the members with a `Nap`. While the group hibernates, its nodes send each other a `Beat` at every
-heartbeat interval, unless the whole cluster is idle (`quiet.py`). One Beat covers all groups that two nodes share.
+The leader asks the members for consent with a `Nap` message. While the group hibernates, its nodes exchange node-level
+heartbeats (`Beat`) instead, unless the whole cluster is idle (`quiet.py`). One Beat per heartbeat interval covers all
+groups that two nodes share. It carries a digest of the hibernating groups that its sender leads.
 
     leader                      members
       │── Nap(term, index) ──────►│  is the log at the same position?
@@ -126,7 +127,10 @@ class Hibernation:
         return set(self._peers)
 
     def are_peers_in_sync(self, nodes: set[NodeId]) -> bool:
-        """Returns whether all peers are among `nodes`, were heard lately, and agree on which groups hibernate."""
+        """Returns whether every node that shares a hibernating group with this node is in sync with it.
+
+        Such a node must be among `nodes`, have been heard from recently, and agree on which groups hibernate.
+        """
         silence_max = 3 * self._options.heartbeat_ticks  # the transport may skip every other Beat
         return all(
             node in nodes and self._count_silent_ticks(node) <= silence_max and node not in self._digest_mismatches

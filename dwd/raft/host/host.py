@@ -1,6 +1,6 @@
-"""Runs all of a node's Raft groups over one shared log.
+"""Defines `Host`, which runs all Raft groups of a node and stores their entries in one shared log.
 
-Call all methods on the event loop. Deadlines are absolute `clock.monotonic()` times, accurate to one tick.
+Call all methods on the event loop. Deadlines are absolute `clock.monotonic()` times, accurate to one timer tick.
 """
 
 from __future__ import annotations
@@ -50,11 +50,11 @@ T = TypeVar("T")
 _log = structlog.get_logger("dwd.raft")
 
 HOUSEKEEPING_TICKS = 10
-"""The interval between checks for compaction and cleanup."""
+"""The number of timer ticks between checks for log compaction and cleanup."""
 
 
 class Host(HostView):
-    """Runs all groups of a node. Construct it on the event loop that runs it."""
+    """Runs all Raft groups of a node. Construct it on the event loop that runs it."""
 
     def __init__(
         self,
@@ -337,7 +337,7 @@ class Host(HostView):
     reseat = force_sole_voter  # its name in 1.1
 
     def avoid_leadership(self, *, wanted: bool) -> None:
-        """Makes local replicas decline transfers and campaign last. They still win if no other voter can."""
+        """Makes local replicas decline leadership transfers and campaign last. They still win if no other voter can."""
         self._engine.avoid_leadership(wanted=wanted)
 
     def report_poor_links(self) -> None:

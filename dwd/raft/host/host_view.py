@@ -1,4 +1,4 @@
-"""Reports the status of a host's groups and node, from memory."""
+"""Reports the status of this node and of its Raft groups, from memory and without I/O."""
 
 from __future__ import annotations
 
@@ -64,7 +64,10 @@ class HostView:
         )
 
     def serves(self, group: GroupId) -> bool:
-        """Returns whether this node has a working data replica. It is cheap enough for every request."""
+        """Returns whether this node has a working replica of the group that has a state machine.
+
+        It is cheap enough to call for every request.
+        """
         replica = self._engine.replicas.get(group)
         return replica is not None and replica.quarantined is None and not replica.witness
 
@@ -122,7 +125,7 @@ class HostView:
         return None
 
     def last_contact(self, node: NodeId) -> float:
-        """Returns the seconds since `node` was heard from, directly or through a relay.
+        """Returns the seconds since `node` was heard from, directly or through a member that forwards its messages.
 
         The result is 0 for this node, and infinity if there was no contact since startup.
         """

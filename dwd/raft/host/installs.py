@@ -1,8 +1,10 @@
-"""Installs snapshots, either at the core's request or to replace an untrusted state (`quarantine.py`).
+"""Installs a downloaded Raft snapshot as a replica's new state machine.
 
-During an install that the core requested, later writes and applies wait, to preserve write order (`Effects`, step 2).
-An install that replaces an untrusted state leaves the log unchanged. It only moves the state machine to a position
-within that log.
+There are two kinds of install:
+* The Raft algorithm (the core) requests one when the replica lags too far to catch up from the log. Later log writes
+  and applies then wait for the install, to preserve their order (`Effects`, step 2).
+* A replica in quarantine, whose state is not trusted, replaces that state (`quarantine.py`). This leaves the log
+  unchanged, and only moves the state machine to a position within that log.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Publishes each group's leader to routers, reconcilers and logs."""
+"""Tracks which node leads a Raft group, and notifies subscribers when the leader or the term changes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Recovers, bootstraps, creates and drops a node's replicas."""
+"""Manages the life cycle of a node's Raft replicas: reopens them at startup, and creates and deletes them."""
 
 from __future__ import annotations
 
@@ -320,7 +320,10 @@ class Lifecycle:
         await self._lanes.run(partial(self._discard_machine, group))
 
     def _is_in_use(self, replica: Replica) -> bool:
-        """Returns whether the replica hibernates, leads, recently heard from a leader, or just started with data."""
+        """Returns whether the replica appears to be an active member of its group.
+
+        It does if it leads, hibernates, recently heard from a leader, or just started with a nonempty log.
+        """
         options = self._context.options
         timeout = 4 * options.election_ticks * options.tick_ms / 1000
         since = self._context.clock.monotonic() - timeout
@@ -345,10 +348,10 @@ def _describe_reset_log(write: LogWrite) -> RecoveredLog:
 
 
 def first_entry(configuration: Configuration) -> Entry:
-    """Returns a new group's first entry, which holds its configuration.
+    """Returns a new group's first log entry, which holds the initial configuration.
 
-    The entry is identical on all initial voters, and belongs to a term that never has a leader. Being in the log, the
-    configuration also reaches the state machine and learners that join later.
+    The entry is identical on all initial voters, and belongs to a term that never has a leader. Because the
+    configuration is an ordinary entry, it also reaches the state machine, and any learner that joins later.
     """
     return Entry(
         index=LogIndex(1),

@@ -1,7 +1,7 @@
-"""Limits how many state machines have their files open.
+"""Limits how many Raft state machines have their database files open.
 
 An open database costs file handles and a few hundred KiB of page cache, so the least recently used ones are closed.
-Closing runs on the machine's queue, and the next use reopens it.
+Each state machine closes its files on its own work queue, and reopens them at its next use.
 """
 
 from __future__ import annotations

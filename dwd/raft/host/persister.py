@@ -1,12 +1,13 @@
-"""Batches the effects of many groups into few writes to the node's log.
+"""Batches the log writes of many Raft groups into few writes to the node's shared log.
 
 While `in_flight_max` writes are running, new work joins the next batch, so load makes writes larger rather than more
 frequent. A batch closes at WRITE_BYTES_MAX, but one group's write is never split. The bytes in flight stay below the
 log's own queue limit.
 
-If the log's disk or queue is full, the refused write and all later ones are retried in order, even those that
-succeeded. The log thus ends up as if nothing had failed. Meanwhile, no later write is reported durable, so groups see
-only a slow disk. `refusal` tells callers not to start new work.
+The log refuses a write if its disk or its queue is full. That write and all later ones are then retried in order, even
+later ones that succeeded. The log thus ends up as if nothing had failed. Meanwhile, no later write is reported durable,
+so groups see only a slow disk. While the disk is full, `Persister.refusal` holds the error, so that callers start no
+new work.
 
 Invariant: `done` callbacks run in queue order, each after everything queued before it is durable.
 """
@@ -55,7 +56,7 @@ class _Batch:
 
 
 class Persister:
-    """Writes one host's log. A failed write is reported through `tasks`.
+    """Writes the node's shared log. If a write fails for good, its error is raised in a task of `tasks`.
 
     Groups that `try_admit` turned away are woken when there is capacity. `refusal` is set while the log's disk is full.
     """

@@ -1,14 +1,13 @@
-"""Tracks each proposal from its submission to its outcome.
+"""Tracks each command proposed to a Raft group, from its submission to its outcome.
 
-A proposal first waits in a queue. The engine then hands it to the Raft core, which refuses it or appends it to the log.
-Only an appended proposal can take effect. It is tracked until its log index is applied.
+A proposal first waits in a queue. It is then handed to the Raft algorithm (the core), which refuses it or appends it to
+the log. Only an appended proposal can take effect. It is tracked until its log index is applied.
 
 Proposals go to the core in batches, called rounds. While one round is uncommitted, new proposals wait for the next.
 Under load, messages, log writes and transactions therefore become larger rather than more frequent. A full batch
 (`ROUND_COUNT` proposals or `ROUND_BYTES`) does not wait.
 
 Invariants:
-
 * At most `limit` proposals are tracked. Further callers get Busy.
 * Every future is resolved exactly once: when its proposal is applied, is refused or times out, or when this node loses
   the leadership.

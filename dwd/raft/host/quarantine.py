@@ -1,4 +1,4 @@
-"""Isolates a replica with untrusted state until the leader's snapshot replaces that state.
+"""Quarantines a Raft replica whose state machine may be corrupt, until the leader's snapshot replaces its state.
 
 A quarantined replica keeps its vote and log, and counts toward quorums. It does not lead, serve reads or snapshots,
 apply entries, or compact its log. The state machine records the quarantine on disk.
@@ -7,7 +7,7 @@ On each tick, the replica requests a snapshot from its leader, unless it is alre
 position is within the replica's log, the log is kept. Otherwise, the snapshot replaces the log, as in any snapshot
 install.
 
-This module does not detect untrusted states. Other modules do, and call `Host.quarantine`.
+This module does not detect corruption. Other modules do, and call `Host.quarantine`.
 """
 
 from __future__ import annotations

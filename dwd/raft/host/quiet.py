@@ -1,7 +1,8 @@
-"""Stops Raft ticks while the whole cluster is idle, and resumes them on activity.
+"""Stops the timer ticks that drive Raft while the whole cluster is idle, and resumes them on activity.
 
 A cluster whose ticks are stopped is called quiet. Its nodes only exchange periodic heartbeats (`Beat`) with the leader
-of the control group. Each exchange is called a pulse, and replaces many ticks.
+of the control group, which is the Raft group for cluster-wide state. That node is called the control leader below. Each
+exchange is called a pulse, and replaces many ticks.
 
     control leader                 every other node
       │◄── Beat(IDLE) ───────────────│  nothing has happened here for an election timeout
@@ -41,7 +42,10 @@ PULSE_SECONDS_MAX = 1.0
 Callers of `Host.last_contact` expect to hear from a live node at least this often.
 """
 GRACE_HEARTBEATS = 2
-"""How many heartbeat intervals a pulse, its reply or a control group read may be late before ticks resume."""
+"""How many heartbeat intervals an idle node waits for something overdue before it resumes ticks.
+
+This applies to a pulse, to the reply to a pulse, and to a read of the control group.
+"""
 
 
 class QuietMode:

@@ -17,7 +17,10 @@ from dwd.raft.host.replica import Replica
 from dwd.raft.transport import Parcel
 
 NEIGHBOURS = 4
-"""How many members a learner in a relay tree compares its clock with. Each of five voters also has four peers."""
+"""How many members a learner in a large group compares its clock and disk latency with.
+
+A voter in a group of five voters has the same number of peers to compare with.
+"""
 
 
 def iter_reported_nodes(replica: Replica, parcels: Sequence[Parcel]) -> Iterator[NodeId]:

@@ -1,7 +1,8 @@
-"""Connects one replica's core, state machine and waiting callers, and carries out the core's `Effects`.
+"""Connects one replica's Raft algorithm (the core) to its log, its state machine and its waiting callers.
 
-Everything runs on the event loop. The engine calls `process_pending`, `receive` and `tick`, and an exception there
-stops only this replica. I/O completions only notify the core and wake the engine.
+It performs the I/O that the core requests in `Effects`. Everything runs on the event loop. The node's main loop (the
+engine) calls `process_pending`, `receive` and `tick`, and an exception there stops only this replica. When I/O
+completes, the callback only notifies the core and wakes the engine.
 """
 
 from __future__ import annotations
@@ -114,7 +115,6 @@ class Replica:
                 self.core.step(parcel)
 
     def has_pending_work(self) -> bool:
-        """Returns whether the replica has pending work."""
         return bool(
             self.reads.has_waiting()
             or self.proposals.has_waiting()
@@ -337,7 +337,7 @@ class Replica:
             self._context.stir(self.group)
 
     def get_compacted_index(self) -> LogIndex:
-        """Returns the log's compacted index."""
+        """Returns the index up to which the log has been compacted."""
         return self.configurations[0][0]
 
     def record_compaction(self, position: SnapshotMeta) -> None:
