@@ -2,10 +2,11 @@
 
 By default, glibc keeps an arena for every few threads and releases little: a daemon that peaked at 640 MiB stayed
 there. Using mmap for large buffers releases them at once, but each must be paged in again. A 16 MiB PUT took 308 ms of
-CPU with an mmap threshold of 512 KiB. With blocks (4 MiB) and fragments (1 MiB) on the heap, it took about 170 ms. So
-the heaps serve as the buffer pool, and a worker trims them after each burst.
+CPU with an mmap threshold of 512 KiB. With its buffers of 4 MiB and 1 MiB on the heap, it took about 170 ms. Large
+buffers therefore come from malloc's heaps, which serve as the buffer pool. `TrimWorker` releases their free memory
+after each burst of load.
 
-Source: mallopt(3), malloc_trim(3), mallinfo2(3). Other C libraries are left unchanged.
+Source: mallopt(3), malloc_trim(3), mallinfo2(3). C libraries other than glibc are left unchanged.
 """
 
 from __future__ import annotations
@@ -48,7 +49,7 @@ below it.
 ARENAS_MAX, CORES_PER_ARENA = 4, 4
 LOOK_SECONDS = 2.0
 COLLECT_SECONDS = 600.0
-"""The least time between two full garbage collections of a busy process. Each holds the event loop for a moment."""
+"""The least time between two full garbage collections of a busy process. Each briefly blocks the event loop."""
 GROWTH_BYTES = 2 * MIB
 """How much the process must have grown since the last garbage collection for a periodic collection to run."""
 BURST_BYTES = 12 * MIB
@@ -124,8 +125,9 @@ def _trim(keep_bytes: int) -> None:
 def _trim_all_heaps() -> None:
     """Trims all heaps, including the free memory at the top of each thread's heap.
 
-    Only a large `free` in such a heap releases its top, so temporary threads each free one large buffer. New threads
-    get arenas round robin. They must all be alive at once, because the arena of an ended thread is reused first.
+    glibc releases the top of such a heap only when a large buffer in it is freed. This function therefore starts
+    temporary threads that each free one large buffer. New threads get arenas round robin, so together they reach every
+    heap. They must all be alive at once, because the arena of an ended thread is reused first.
     """
     all_started = threading.Barrier(2 * ARENAS_MAX, timeout=LOOK_SECONDS)
 

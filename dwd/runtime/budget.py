@@ -30,7 +30,7 @@ WAITING_MAX = 4_096
 LEND_SECONDS = 2.0
 """How long a holder may stall before others may use the bytes that it reserved."""
 LATE_SECONDS = 0.02
-"""The threshold for event loop overload: how long a waiter may take to resume after its bytes are granted."""
+"""The event loop counts as overloaded if a waiter takes this long to resume after its bytes are granted."""
 
 
 class Lease:
@@ -98,7 +98,7 @@ class _Lender:
 
 
 class _Holding:
-    """The context manager of `ByteBudget.hold`. It is a class, because a generator would double a lease's cost."""
+    """The context manager of `ByteBudget.hold`. A generator-based one would double the CPU cost of a lease."""
 
     __slots__ = ("_arguments", "_lease")
 
@@ -125,8 +125,8 @@ class _Waiter:
 class ByteBudget:
     """A byte semaphore for one event loop. A request above `limit` is admitted alone. `name` appears in errors.
 
-    With `limit_min`, the limit shrinks toward that value while the loop lags. More concurrency would then only lengthen
-    each loop iteration, until consensus times out.
+    With `limit_min`, the limit shrinks toward that value while the event loop is overloaded. Admitting more work would
+    only lengthen each loop iteration, until Raft, which shares the loop, times out.
     """
 
     def __init__(

@@ -58,7 +58,9 @@ def allocate_uninitialized(size: int) -> bytearray:
 def allocate_write_once(size: int) -> tuple[memoryview, memoryview]:
     """Returns two views of an uninitialized buffer: one to fill it, and one to pass on afterwards.
 
-    A TLS transport copies what it cannot send at once, unless that is a view of `bytes`. So large buffers use `bytes`.
+    Large buffers are `bytes` objects. This avoids a copy: a TLS transport copies any data that it cannot send at once,
+    unless that data is a view of `bytes`.
+
     Hazard: the first view must not be written after the second was passed on.
     """
     if not LARGE_BYTES_MIN <= size <= GIB:

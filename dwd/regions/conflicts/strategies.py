@@ -128,8 +128,8 @@ def _plan_unless_blocked(obstacle: str, keep: Keep, words: str) -> Plan:
 def _outranks(loser: Register, rival: Register, charter: FederationConfig) -> bool:
     """Returns whether `loser` has a higher priority than `rival`.
 
-    `rival` may be a deletion that retracts an earlier resolution. It then ranks just below the version that the
-    resolution had chosen, so that version is restored.
+    `rival` may be a tombstone that undoes an earlier resolution. It then ranks just below the version that the
+    resolution had replaced, so that this version can be restored.
     """
     ours, theirs = ((writer_of(side, charter).priority, origin_of(side), not side.deleted) for side in (loser, rival))
     return ours > theirs

@@ -134,9 +134,9 @@ class Trees:
             ask, more = replace(ask, after=page.sightings[-1].slot), page.more
 
     async def send_again(self, other: Region, ask: SendAgain) -> Acknowledgement:
-        """Queues the requested versions to be sent to `other` again.
+        """Queues the requested object versions to be sent to `other` again.
 
-        They are never marked as forced, so the receiver can still reject versions that it deleted long ago.
+        They are queued without the `forced` flag, so the receiver can still reject versions that it deleted long ago.
         """
         self._validate_request(ask.bucket, ask.identity, fits=len(ask.slots) <= STEP_ROWS)
         require_holders(self._meta.view, ask.bucket, other)
@@ -177,7 +177,7 @@ def root_of(branches: Sequence[TreeNode]) -> TreeNode:
 async def queue_retries(
     meta: MetaClient, bucket: str, region: RegionId, debts: Iterable[Debt], *, deadline: float
 ) -> None:
-    """Writes up to STEP_ROWS retry-queue entries into the shards that hold their keys."""
+    """Queues up to STEP_ROWS changes for sending to `region`, in the retry queues of the shards that own their keys."""
     by_group: defaultdict[GroupId, list[Debt]] = defaultdict(list)
     for entry in debts:
         by_group[meta.view.group_of(bucket, entry.slot.key)].append(entry)

@@ -48,10 +48,9 @@ class AskToEnact(Ask[VoterReply]):
 
 @frozen
 class AskNews(Ask[NewsPage]):
-    """Asks a region for a page of changed keys from all its shards.
+    """Asks a region for a page of the keys whose latest changes the caller may lack, from all its shards.
 
-    `shown` lists the changes that the caller has already applied. The region first removes those from its list of
-    changes that the caller lacks.
+    `shown` lists changes that the caller has already applied. The region records that first, and so omits them.
     """
 
     query: ListNews
@@ -60,7 +59,7 @@ class AskNews(Ask[NewsPage]):
 
 @frozen
 class PactReadiness:
-    """A region's reply on whether it is ready to vote for a strong bucket, or to advance that bucket's config.
+    """A region's reply on whether it is ready to vote for a strong bucket, or to move its config to the next state.
 
     `obstacle` says why it is not ready, and is empty if it is.
     """
@@ -72,7 +71,8 @@ class PactReadiness:
 class AskPactReadiness(Ask[PactReadiness]):
     """Asks a region to apply the encoded federation config, `charter`, to its shards.
 
-    If `era` is given, the region also reports whether it is ready to advance the strong-bucket config with that epoch.
+    `era`, if given, identifies the config of one strongly consistent bucket. The region then also reports whether it is
+    ready for the next step of turning strong consistency on or off for that bucket.
     """
 
     charter: bytes
@@ -81,9 +81,9 @@ class AskPactReadiness(Ask[PactReadiness]):
 
 @frozen
 class AskMemory(Ask[PactReadiness]):
-    """Asks whether a region still has to recover its Paxos votes from the other voters.
+    """Asks whether a region has lost its Paxos votes, and still has to recover them from the other voters.
 
-    `without` lists the voters that an operator allows the region to skip.
+    `without` lists the voters that an operator allows the region to skip during that recovery.
     """
 
     bucket: str

@@ -31,9 +31,9 @@ from dwd.runtime.observability.metrics import Audience, counter
 
 RIVAL_PAUSE_SECONDS_MAX = 2.0
 TELLING_MAX = 256
-"""The maximum number of chosen values that this node announces at the same time.
+"""The maximum number of chosen values that this node announces to other regions at the same time.
 
-Values beyond the limit are not announced. Other regions discover them by themselves.
+Values beyond the limit are not announced. Other regions learn them when they next read the key or catch up.
 """
 
 _ROUNDS = counter(
@@ -61,9 +61,10 @@ class Proposer:
         return await self._meta.read_key(pact.bucket, key, query, deadline=deadline)
 
     async def read_chosen(self, pact: Pact, key: str, *, ballot_min: int = 0, deadline: float) -> EnactDecree | None:
-        """Returns the key's chosen value, or None if the key is unchanged since the bucket became strong.
+        """Returns the key's chosen value, or None if the key is unchanged since the bucket became strongly consistent.
 
-        A write in progress is completed under its own ballot, so that readers rarely force writers to restart.
+        If a write is in progress, it is completed with that write's ballot number. A higher ballot would force the
+        writer to restart.
         """
         request = AskVote(query=GetVote(bucket=pact.bucket, key=key, era=pact.era))
         votes = await self._quorums.ask_majority(pact, request, deadline=deadline)
@@ -86,7 +87,7 @@ class Proposer:
         moved: Callable[[], None] = lambda: None,
         deadline: float,
     ) -> EnactDecree:
-        """Runs Paxos until a value that decides the proposal is chosen, and returns it.
+        """Runs Paxos until a value is chosen that accepts or rejects the proposal `motion`, and returns that value.
 
         `moved` is called as soon as the proposal may take effect, even if this call then fails.
         """

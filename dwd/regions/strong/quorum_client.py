@@ -28,15 +28,15 @@ UNFOUNDED = (
 
 
 class QuorumClient:
-    """Calls the voters of a strong bucket, and remembers which of them answer first."""
+    """Calls the regions that vote on a strongly consistent bucket, and remembers which of them answer first."""
 
     def __init__(self, *, meta: MetaClient, links: Links, clock: Clock) -> None:
         self._meta, self._view, self._links, self._clock = meta, meta.view, links, clock
         self._recounts: dict[int, int] = {}
-        """The log index of the last known request to restart vote counts, for each strong bucket.
+        """For each strong bucket, the log index of the last known request to discard the Paxos replies collected.
 
-        The key is the epoch of the bucket's config. A bucket has an entry only once this region has the objects from
-        before the bucket became strong.
+        A voter makes that request when it may have forgotten its votes. The key is the ID of the bucket's config
+        (`Pact.era`). A bucket has an entry only once this region has the objects from before the bucket became strong.
         """
         self._handlers: dict[type[Any], Callable[[Region, Any], Awaitable[Any]]] = {}
         self._answered_at: dict[int, float] = {}
@@ -71,7 +71,10 @@ class QuorumClient:
         return sorted(others, key=lambda region: -self._answered_at.get(region.number, 0.0))
 
     def first_shard(self, pact: Pact) -> GroupId:
-        """Returns the bucket's first shard, which stores this region's recovery markers (`PactMarks`)."""
+        """Returns the bucket's first metadata shard, which stores this region's recovery markers (`PactMarks`).
+
+        The markers record, for example, that this region has the bucket's initial objects, or must recount Paxos votes.
+        """
         return self._view.group_of(pact.bucket, "")
 
     async def set_marker(self, pact: Pact, mark: PactMark) -> int:

@@ -106,7 +106,8 @@ class StrongReader:
     async def _has_not_begun(self, pact: Pact) -> bool:
         """Returns whether strong consistency is still being enabled, and this region is not yet ready for it.
 
-        Activation waits for every region, so no region can have made a strongly consistent write yet.
+        Strong consistency starts only once every region is ready. Until then no region can have made a strongly
+        consistent write, so there is nothing to apply.
         """
         return pact.state is PactState.OPENING and not await self._quorums.has_initial_data(pact)
 

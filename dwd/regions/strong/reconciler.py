@@ -1,4 +1,4 @@
-"""The worker that completes or cleans up unfinished requests to strong buckets.
+"""The worker that completes or cleans up unfinished requests to strongly consistent buckets.
 
 No guarantee to clients depends on this worker.
 """
@@ -35,8 +35,9 @@ CHORES_AT_ONCE = 8
 class StrongReconciler:
     """A `Worker` that maintains strongly consistent buckets.
 
-    The control group's leader advances their configs and applies newly chosen values. Each shard's leader removes
-    leftover rows and withdraws old pending writes.
+    On the leader of the control Raft group, it finishes turning strong consistency on or off, and applies the values
+    that Paxos has chosen. On each metadata shard's leader, it removes obsolete Paxos state and withdraws old pending
+    writes.
     """
 
     name = "strong.keep"

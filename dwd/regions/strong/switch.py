@@ -49,7 +49,8 @@ ROLL_CALL_SECONDS = 3.0
 class Switch:
     """Enables and disables strong consistency for buckets.
 
-    `follow` returns once every local shard has applied a federation config, or a later one.
+    The callback `follow` takes an encoded federation config and the region that sent it. It returns once every local
+    shard has applied that config, or a later one.
     """
 
     def __init__(
@@ -107,7 +108,10 @@ class Switch:
         return ""
 
     async def advance(self, pact: Pact, *, deadline: float) -> str:
-        """Takes an opening or closing strong config to its next state, or returns why it cannot."""
+        """Completes the enabling or disabling of a bucket's strong consistency, if all regions are ready.
+
+        Returns why it cannot, or an empty string on success.
+        """
         if obstacle := await self.find_blocker(pact, deadline=deadline):
             return obstacle
         charter = await self._paxos.change(partial(bucket_config.advance_config, pact=pact), deadline=deadline)
@@ -115,9 +119,10 @@ class Switch:
         return ""
 
     async def find_blocker(self, pact: Pact, *, deadline: float) -> str:
-        """Returns what keeps an opening or closing config from advancing, or an empty string.
+        """Returns why strong consistency cannot finish turning on or off, or an empty string if it can.
 
-        All regions first apply the config to their shards, which blocks writes. Only then is any region checked.
+        All regions first apply the bucket's config (`pact`) to their shards, which blocks writes. Only then is any
+        region checked, so that no write can arrive after its check.
         """
         charter = self._quorums.federation().charter
         return await self._poll_readiness(charter, pact, 0, deadline) or await self._poll_readiness(
@@ -144,7 +149,8 @@ class Switch:
         return await self._collect_blockers(request, voters, self._clock.monotonic() + ROLL_CALL_SECONDS)
 
     async def verify_initial_data(self, pact: Pact, *, deadline: float) -> None:
-        """Checks a region whose disks date from before the bucket became strongly consistent.
+        """Verifies this region's copy of the bucket, if its disks date from before the bucket became strongly
+        consistent.
 
         The region may serve the bucket again once its objects match those of the other regions.
         """

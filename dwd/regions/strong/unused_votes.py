@@ -44,7 +44,10 @@ class _Pass:
 
 
 class UnusedVotes:
-    """Tracks the deleted keys of strong buckets. The control leader counts, and every node reads the result locally."""
+    """Tracks the number of deleted keys in strongly consistent buckets.
+
+    The leader of the control Raft group counts them, and every node reads the result locally.
+    """
 
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._meta = meta
@@ -91,7 +94,7 @@ class UnusedVotes:
         await self._store_count(pact, state.rows)
 
     async def remove_obsolete_counts(self) -> None:
-        """Removes the counts of strong configs that have ended."""
+        """Removes the counts that remain after strong consistency was turned off for a bucket."""
         configs = self._strong_configs()
         self._passes = {config.era: self._passes[config.era] for config in configs if config.era in self._passes}
         for name in {record.name for record in self._counts.read_local(self._meta.view)}.difference(

@@ -6,8 +6,8 @@ Invariants:
 * After it starts, a node trusts the region's votes only once it has recovered them from the other voters.
   Alternatively, another node of the region that already trusts them can confirm them.
 * Before any vote is copied, every other region that stores the bucket restarts the Paxos rounds that it is running. So
-  a lost vote can be part of a majority only if that majority was already complete. Another voter of that majority then
-  reports the same vote.
+  a lost vote can count toward a majority only if that majority was already complete. Another voter of that majority
+  then has the same vote, and this region recovers it from that voter.
 * A voter reports its votes even while it is recovering, so regions that start together do not wait for each other.
 
 Source: Michael et al. 2017, "Recovering shared objects without stable storage".
@@ -50,11 +50,14 @@ _log = structlog.get_logger("dwd.strong")
 
 @dataclass(slots=True, kw_only=True)
 class _RecoveryState:
-    """The recovery progress for one strong bucket. It must never be persisted, because each start needs a new check."""
+    """The recovery progress for one strongly consistent bucket.
+
+    It must never be persisted, because the votes must be checked again after every restart.
+    """
 
     sure: bool = False
     doubted: int = 0
-    """The log index of this node's request that another node confirm that the region's votes are intact."""
+    """The Raft log index at which this node asked the region's other nodes to confirm that the votes are intact."""
     grace_until: float = 0.0
     recounting: set[RegionId] = field(default_factory=set)
     after: dict[RegionId, str] = field(default_factory=dict)

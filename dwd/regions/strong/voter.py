@@ -1,4 +1,7 @@
-"""This region's Paxos acceptor for strong buckets. Any node answers, and the shards store the votes."""
+"""This region's Paxos acceptor for strongly consistent buckets.
+
+Any node can answer a request, because the votes are stored in the metadata shards.
+"""
 
 from __future__ import annotations
 

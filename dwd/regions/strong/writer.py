@@ -1,6 +1,7 @@
 """Writes to a strongly consistent bucket.
 
-A write is first stored as a pending write (draft). Its data is then copied to a second region, and Paxos decides it.
+A write is first stored as a pending write (draft). Its data is then copied to a second region. Finally, the regions use
+Paxos to accept or reject the write.
 
 Invariant: a draft is proposed only after its data has been copied. So any proposer that finds the accepted value can
 finish the write, even if the writer's region is lost.
@@ -85,7 +86,10 @@ class StrongWriter:
         return await self._commit_draft(pact, row, key, motion, resumable=True, deadline=deadline)
 
     async def _make_draft_command(self, pact: Pact, change: Change, deadline: float) -> tuple[Draftable, Stamp]:
-        """Returns the command that creates the draft, and the write ID that the key must still have."""
+        """Returns the command that creates the draft, and the ID of the write that must still be the key's latest.
+
+        The ID is NO_DOT if the change has no such condition.
+        """
         if isinstance(change, CompleteUpload) and change.precondition != decrees.ANY:
             # A draft consumes the upload, so check first: an upload whose precondition already fails is kept.
             before = (await self._proposer.read_local_state(pact, change.key, deadline=deadline)).shown

@@ -1,4 +1,4 @@
-"""After this region restarts on stale disks, removes the versions that a peer had received and has since deleted.
+"""After this region restarts on stale disks, removes the object versions that a peer region has since deleted.
 
 Invariants:
 * A version is removed only if it had reached the peer, and the peer stores the whole bucket. Otherwise its absence in
@@ -7,7 +7,8 @@ Invariants:
 * In a strongly consistent bucket, the local copy is dropped (withdrawn) without a tombstone. A tombstone needs a new
   write ID, and in such a bucket only a Paxos vote may assign one.
 
-Hazard: a peer that has lost an old version without noticing is assumed to have deleted it.
+Hazard: if the peer has lost an old version without noticing, that looks like a deletion, and this region's copy is
+removed too.
 """
 
 from __future__ import annotations
@@ -130,8 +131,9 @@ class Purge:
     async def _find_unvoted(self, page: Sequence[Sighting]) -> list[Copy]:
         """Returns this region's unreplicated writes in the page that the peer has not seen.
 
-        Such writes must have bypassed the vote, because every write from before the bucket became strong has reached
-        the peer. The peer either still knows such an earlier write, or has deleted it and collected its tombstone.
+        Such writes must have bypassed the Paxos vote. They cannot date from before the bucket became strongly
+        consistent, because the peer received all writes from that time. The peer either still knows such a write, or
+        has deleted it and collected its tombstone.
         """
         lowest = lowest_dot(self.own.number)
         own = (
@@ -181,10 +183,11 @@ class Purge:
         await comparison.run(0, pause_at=float("inf"))
 
     async def _purge_unmatched(self, unmatched: Sequence[Sighting]) -> None:
-        """Deletes the entries that the peer has deleted.
+        """Deletes those of the local versions in `unmatched` that the peer has deleted.
 
-        If the peer has a later write instead, the entry stays and replication merges the two as usual. But if the peer
-        may have deleted the entry before that write, and collected the tombstone, the entry is deleted too.
+        If the peer has a later write instead, the version normally stays, and replication merges the two. But the peer
+        may have deleted the version before that write, and garbage-collected the tombstone. If that is possible, the
+        version is deleted too.
         """
         if delivered := [entry for entry in unmatched if self._was_delivered(entry)]:
             pairs = list(await self._fetch_peer_states(delivered))
@@ -198,9 +201,10 @@ class Purge:
     async def _keep_conflicts_resolved(self, overruled: Mapping[Sighting, Stamp]) -> None:
         """Writes tombstones for conflict records that the peer has closed, so that catching up does not recreate them.
 
-        `overruled` holds local versions that won a conflict, but that the peer has since replaced by resolving it. It
-        maps each to the write ID of that resolution. The version's conflict record cannot have been closed earlier than
-        that.
+        A conflict record keeps a version that another write displaced. `overruled` holds the local versions that the
+        peer has since replaced with a conflict resolution, each with that resolution's write ID. The peer cannot have
+        closed the version's record before that write. The ID thus shows whether it may have collected the record's
+        tombstone.
         """
         local = await find_entries(
             self.meta, self.row.name, (entry.slot for entry in overruled), deadline=self._new_deadline()

@@ -5,8 +5,9 @@ the periods in which the region ran (uptimes), and says up to which time the pee
 
 Invariant: a region increments its counter only after checking that the peer has no higher one. So a region on stale
 disks cannot count past the peer's value and hide the rollback.
-Invariant: only one copy of a region runs at a time. So a write made during a watermark's uptimes was made on the disks
-that produced the watermark. The watermark's statement about acknowledged writes therefore covers that write.
+Invariant: only one copy of a region runs at a time. A write made during a watermark's uptimes was therefore made on the
+disks that produced that watermark, not on another copy. So if the watermark says that the peer had acknowledged all
+writes up to that time, this includes that write.
 """
 
 from __future__ import annotations
@@ -40,9 +41,9 @@ RETRY_SECONDS = 0.2
 CONFIRM_SECONDS = 1.0
 UPTIMES_MAX = 32
 UNNOTED_MS_MAX = 15_000
-"""The longest time for which a region can have run, just before it stopped, without recording that as uptime.
+"""The longest stretch of running time, just before a stop, that a region may have left out of its stored uptimes.
 
-A region records that it is running within 10 s of a change.
+A region stores its uptime within 10 s of any write.
 """
 
 _log = structlog.get_logger("dwd.geo")
@@ -145,7 +146,7 @@ class Watermarks:
         links.serve(TellWatermark, self._handle_watermark)
 
     def peers_ahead(self) -> dict[Region, Behind]:
-        """Returns the peers that this region has to catch up with, according to the local control state."""
+        """Returns the peers that this region has to catch up with, according to this node's cached cluster state."""
         by_cluster = {record.name: record.value for record in self._behind.read_local(self._meta.view)}
         return {
             peer: by_cluster[peer.cluster] for peer in self._require_federation().peers() if peer.cluster in by_cluster
@@ -174,7 +175,10 @@ class Watermarks:
         self._raise_if_behind(lambda _: True)
 
     async def require_confirmed(self) -> None:
-        """Raises Unavailable until a peer has checked this region's disks, and any purge has finished."""
+        """Raises Unavailable until a peer has checked this region's disks.
+
+        If they are stale, it keeps raising until this region has removed the versions that its peers had deleted.
+        """
         if self._is_unconfirmed():
             await self._check_all()
         if self._is_unconfirmed():
@@ -205,7 +209,8 @@ class Watermarks:
     async def check_at_start(self, done: asyncio.Event) -> None:
         """Checks at startup whether this region's disks are stale.
 
-        Waits for the control group, asks each peer once, and sets `done`. Then keeps asking until some peer answers.
+        Waits until the control Raft group answers, asks each peer once, and sets `done`. Then keeps asking until some
+        peer answers.
         """
         while not done.is_set():
             try:
@@ -278,9 +283,10 @@ class Watermarks:
         return await self._sent_watermarks.update(self._record_key(peer), change)
 
     async def record_purge_done(self, peer: Region, heard: Watermark) -> None:
-        """Records that the purge is done, and raises the watermark's counter above any value on the lost disks.
+        """Records that this region has removed every version that the peer had deleted.
 
-        The newer disks, now lost, may have stored a value one higher than the peer received.
+        It also raises the watermark's counter to one above `heard`, the last value that the peer received. The newer
+        disks, now lost, may have stored that higher value without sending it.
         """
 
         def change(stored: Watermark | None) -> Watermark:
@@ -348,7 +354,10 @@ class Watermarks:
             raise old_disks_error(self._require_federation().own, peers[0])
 
     def _record_key(self, peer: Region) -> str:
-        """Returns a record key that names both clusters, because records survive a detach or a restore."""
+        """Returns the key under which watermarks for `peer` are stored.
+
+        The key names both clusters, because stored watermarks outlast leaving the federation or restoring a backup.
+        """
         return f"{self._require_federation().own.cluster}/{peer.cluster}"
 
     def _require_federation(self) -> Federation:

@@ -53,12 +53,12 @@ class _PeerState:
 
 
 class RollbackWatch:
-    """A `Worker` on the control leader that detects stale disks and recovers from them.
+    """A `Worker` that detects stale disks and recovers from them. It runs on the leader of the control Raft group.
 
     It sends each peer a watermark, a counter that shows how far this region has progressed, unless the region is idle.
     If a peer remembers a higher counter than this region has stored, the worker catches up with that peer.
 
-    `learn_pacts` returns once every shard knows which buckets a peer considers strongly consistent.
+    The callback `learn_pacts` returns once every shard knows which buckets a peer considers strongly consistent.
     """
 
     name = "geo.rollback"
@@ -113,10 +113,10 @@ class RollbackWatch:
         return Progress.IDLE
 
     async def _send_watermark(self, peer: Region, state: _PeerState) -> None:
-        """Sends the peer a new watermark (progress counter) if accounts or objects have changed.
+        """Sends the peer a new watermark (progress counter) if users, keys, buckets or objects have changed.
 
-        After object changes, the period for which this region has been running is stored even if the peer does not
-        answer.
+        If objects have changed but the peer does not answer, it still stores the period for which this region has been
+        running.
         """
         accounts, written = self._meta.view.revision({Part.ACCOUNTS}), False
         if self._clock.monotonic() >= state.looked_at + TELL_SECONDS:

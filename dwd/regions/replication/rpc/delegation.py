@@ -1,4 +1,7 @@
-"""Both ends of the gRPC service dwd.geo.v1.Delegation, which only nodes of the same cluster may call."""
+"""The client and server of the gRPC call with which a node asks another node to send a block to another region.
+
+Only nodes of the same cluster may call the service, dwd.geo.v1.Delegation.
+"""
 
 from __future__ import annotations
 

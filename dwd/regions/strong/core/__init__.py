@@ -1,1 +1,1 @@
-"""The rules of the Paxos proposer and of strong-bucket configs, without I/O."""
+"""The rules of the Paxos proposer, and of the configs that make buckets strongly consistent. Nothing here does I/O."""

@@ -1,7 +1,7 @@
 """The Paxos proposer's rules: how a key's next value (`Decree`) is computed, and what a majority's votes prove.
 
-Invariants: in any sequence of values, a pending write (draft) is decided at most once, and write IDs only increase.
-
+Invariants: across a key's successive values, each pending write (draft) is accepted or rejected at most once. The ID of
+the key's current write only increases.
 Source: Rystsov 2018, "CASPaxos: replicated state machines without logs".
 """
 
@@ -25,9 +25,9 @@ ANY = Precondition()
 
 @frozen
 class Motion:
-    """A proposal to decide a pending write.
+    """A proposal to accept or reject the pending write `draft`.
 
-    `etag` is None for a deletion. `seen`, if set, is the write ID that the key must still have.
+    `etag` is None for a deletion. `seen`, if set, is the ID of the write that must still be the key's latest.
     """
 
     draft: Stamp
